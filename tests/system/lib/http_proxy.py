@@ -17,6 +17,12 @@ def _read_message(stream):
     return head + line, stream.read(int(length[1])) if length else b""
 
 
+def _relay(stream, client):
+    with contextlib.suppress(OSError, ValueError):
+        while data := stream.read1():
+            client.sendall(data)
+
+
 class HttpProxy:
     def __init__(self, *node_ports):
         self._node_ports = node_ports
@@ -30,6 +36,7 @@ class HttpProxy:
         self.rewrite = None  # A regular expression and its replacement, for the body of each response.
         self.requests = 0
         self.connections = 0  # The number of accepted connections.
+        self.streams = []  # The request line of each request for an event stream.
         self._holds = []
         self._connections = [self._listener]
         threading.Thread(target=self._accept, daemon=True).start()
@@ -82,12 +89,22 @@ class HttpProxy:
             while True:
                 request = _read_message(requests)
                 self.requests += 1
+                if request[0].startswith(b"GET /v1/jobs/events"):
+                    self.streams.append(request[0].partition(b"\r\n")[0].decode())
                 if self.partitioned:
                     continue
                 self._await_release(b"".join(request))
                 node, responses = streams[self.requests % len(streams)]
                 node.sendall(b"".join(request).replace(*self.rename))
                 head, body = _read_message(responses)
+                if b"text/event-stream" in head:
+                    client.sendall(head)
+                    threading.Thread(target=_relay, args=(responses, client), daemon=True).start()
+                    try:
+                        requests.read(1)  # The client ends a stream by closing the connection.
+                    finally:
+                        node.shutdown(socket.SHUT_RDWR)
+                    return
                 if self._is_lost(request[1], body):
                     return
                 if rewrite := self.rewrite:

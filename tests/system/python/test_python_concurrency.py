@@ -3,8 +3,11 @@
 import asyncio
 import contextvars
 import functools
+import re
 import subprocess
 import sys
+import tempfile
+from unittest import mock
 
 from tests.system.lib import checks, processes
 from tests.system.lib.cluster import ROOT, Cluster
@@ -14,6 +17,7 @@ sys.path.insert(0, str(ROOT / "sdk/python"))
 
 import chronos_tasks as sdk  # noqa: E402
 from chronos_tasks import JobRequest, testing  # noqa: E402
+from chronos_tasks._client import calls as client_calls, streams  # noqa: E402
 
 WAIT_S = 120
 CONNECTIONS_MAX = 96
@@ -29,6 +33,13 @@ async def parent():
     assert context().failures
 
 app.run()
+"""
+WORKFLOW = """
+source: flow
+schedules:
+  - name: flow
+    cron: "0 1 1 1 *"
+    steps: [{name: first, job: {shell: "true"}}, {name: second, job: {shell: "true"}}]
 """
 cluster = Cluster(1, workers=False, flags=("--limits.jobs_per_call", "300"))
 reader = sdk.Client(cluster.addresses, token="")
@@ -79,12 +90,14 @@ async def test_many(c, client, proxy):
     infos = await asyncio.gather(*(each.info() for each in jobs[:400]))
     c.equal("each caller reads its own job", [info.input for info in infos], list(range(400)))
     waits = [asyncio.ensure_future(each.wait(WAIT_S)) for each in jobs[:300]]
+    await followed(c, proxy, jobs[64:300])
     await client.cancel_many(each.id for each in jobs[200:300])
     c.equal("the last waits end while the first ones occupy the connections",
             {info.state for info in await asyncio.gather(*waits[200:])}, {"cancelled"})
     await client.cancel_many(each.id for each in jobs[:200])
     c.equal("all waits end", [info.input for info in await asyncio.gather(*waits)], list(range(300)))
-    c.check("the connections are bounded", proxy.connections <= CONNECTIONS_MAX + 1, proxy.connections)
+    c.check("the connections are bounded", proxy.connections - len(proxy.streams) <= CONNECTIONS_MAX + 1,
+            (proxy.connections, len(proxy.streams)))
     _, released = proxy.hold(f'"{jobs[300].id}"')
     blocked = [asyncio.ensure_future(call) for _ in range(CONNECTIONS_MAX)
                for call in (jobs[300].info(), jobs[300].wait())]
@@ -94,6 +107,72 @@ async def test_many(c, client, proxy):
         task.cancel()
     await outcomes(blocked)
     released.set()
+
+
+async def followed(c, proxy, jobs):
+    """Waits until each of the jobs has been named in a request for an event stream."""
+    def named():
+        return {name for line in list(proxy.streams) for name in re.findall(r"job_ids=(\w+)", line)}
+
+    await asyncio.to_thread(checks.wait_for, lambda: named() >= {each.id for each in jobs}, WAIT_S)
+    c.require("event streams cover the further waits", named() >= {each.id for each in jobs})
+
+
+@with_client()
+async def test_streams(c, client, proxy):
+    jobs = [await client.submit(job("streams", delay=3600, unique="streams", unique_conflict="replace"))]
+    jobs[:0] = await client.submit_many(job("streams", delay=3600) for _ in range(250))
+    for _ in range(3):
+        jobs[:0] = await client.submit_many(job("streams", delay=3600) for _ in range(250))
+    # Without the periodic renewal of requests and streams, only an event can end a wait.
+    with mock.patch.object(streams, "WAIT_MAX", 3600), mock.patch.object(client_calls, "EXPLAIN_AFTER", 3600):
+        waits = [asyncio.ensure_future(each.wait()) for each in jobs]
+        await followed(c, proxy, jobs[64:])
+        for i in 64, 500, 999:
+            await jobs[i].cancel()
+            c.equal(f"wait {i} ends while all others continue", (await asyncio.wait_for(waits[i], WAIT_S)).id,
+                    jobs[i].id)
+        newer = await client.submit(job("streams", 1, delay=3600, unique="streams", unique_conflict="replace"))
+        await followed(c, proxy, [newer])
+        await newer.cancel()
+        c.equal("a wait follows a replacement", (await asyncio.wait_for(waits[-1], WAIT_S)).id, newer.id)
+        c.equal("a finished job is returned without any time to wait", (await jobs[500].wait(0)).state, "cancelled")
+        c.equal("no other wait has ended", sum(wait.done() for wait in waits), 4)
+        await client.cancel_many(each.id for each in jobs[:-1])
+        c.equal("all waits end", {info.state for info in await asyncio.wait_for(asyncio.gather(*waits), WAIT_S)},
+                {"cancelled"})
+
+
+@with_client()
+async def test_runs(c, client, proxy):
+    with tempfile.NamedTemporaryFile("w", suffix=".yaml") as file:
+        print(WORKFLOW, file=file, flush=True)
+        cluster.cli("schedule", "apply", "-f", file.name)
+    jobs = await client.submit_many(job("runs", delay=3600) for _ in range(64))
+    run = await client.trigger("flow")
+    first, second = (client.job(step.job_id) for step in (await run.info()).steps.values())
+    *others, wait = (asyncio.ensure_future(each.wait(WAIT_S)) for each in (*jobs, first))
+    await followed(c, proxy, [first])
+    await first.cancel()
+    await followed(c, proxy, [second])
+    c.check("a wait for a run continues after its first step", not wait.done())
+    await second.cancel()
+    c.equal("it ends with the last step", (await wait).state, "cancelled")
+    await client.cancel_many(each.id for each in jobs)
+    await asyncio.gather(*others)
+
+
+@with_client()
+async def test_rejected_streams(c, client, proxy):
+    proxy.rename = (b"after_index", b"wrong_index")
+    jobs = await client.submit_many(job("rejected", delay=3600) for _ in range(70))
+    waits = [asyncio.ensure_future(each.wait()) for each in jobs]
+    await followed(c, proxy, jobs[64:])
+    await client.cancel_many(each.id for each in jobs[64:])
+    c.equal("waits end although their stream is rejected",
+            {info.state for info in await asyncio.wait_for(asyncio.gather(*waits[64:]), WAIT_S)}, {"cancelled"})
+    await client.cancel_many(each.id for each in jobs[:64])
+    await asyncio.gather(*waits)
 
 
 @with_client()
@@ -186,4 +265,5 @@ def test_children(c):
     worker.wait(WAIT_S)
 
 
-checks.run(test_many, test_errors, test_cancellation, test_outage, test_contexts, test_children)
+checks.run(test_many, test_streams, test_runs, test_rejected_streams, test_errors, test_cancellation, test_outage,
+           test_contexts, test_children)

@@ -1,7 +1,8 @@
 """The logic of every client call, without I/O.
 
-A call is a generator. It yields a Request to send, a number of seconds to sleep, a Watch or a LocalStep. For a Request,
-it receives the Response, the OSError, or None if it has waited for a connection and must yield a new Request.
+A call is a generator. It yields a Request to send, a number of seconds to sleep, a Watch, a Follow or a LocalStep.
+For a Request, it receives the Response, the OSError, or None if it has waited for a connection and must yield a new
+Request.
 
 Client and AsyncClient run the same generators. Every request here is safe to repeat.
 The timeout applies to each request of a bulk submit, and of a call that stores schedules.
@@ -10,7 +11,6 @@ The requests of any other call share one deadline.
 from __future__ import annotations
 
 import contextlib
-import itertools
 import math
 import random
 import secrets
@@ -41,11 +41,16 @@ class LocalStep(NamedTuple):
     run_async: Callable[[], Awaitable[None]]
 
 
-class Watch(NamedTuple):
-    """Precedes a request that would wait on the node. The call receives NoConnection if it must only read instead."""
+class Watch:
+    """Precedes a request that would wait on the node. The call receives NoConnection if it must use Follow instead."""
 
-    interval: float  # The call may be held for this many seconds, or longer if many calls are waiting.
-    seconds_max: float
+
+class Follow(NamedTuple):
+    """Holds the call until a job that was unfinished at the log index must be read again."""
+
+    job_id: str
+    log_index: int
+    seconds: float  # The call is held for at most this long.
 
 
 class NoConnection(TimeoutError):
@@ -53,7 +58,7 @@ class NoConnection(TimeoutError):
 
 
 T = TypeVar("T")
-Call = Generator[Union[Request, float, Watch, LocalStep], Union[Response, OSError, None], T]
+Call = Generator[Union[Request, float, Watch, Follow, LocalStep], Union[Response, OSError, None], T]
 Params = Mapping[str, Union[str, int, bool, date]]
 TraceHook = Callable[[dict[str, str]], object]
 
@@ -206,6 +211,8 @@ class Calls:
         self._timeout = timeout
         self._trace = trace
         self._warn_once = WarnOnce()
+        self._read_at = -math.inf  # A wait has last received its job at this time.
+        self._explain_at: dict[str, float] = {}  # For each task, one of the waits that use Follow checks for a worker.
 
     def _log_warnings(self, request: JobRequest[Any], warnings: Iterable[str]) -> None:
         name, key = task_name(request.spec), unique_key(request)
@@ -407,35 +414,70 @@ class Calls:
         deadline = time.monotonic() + (math.inf if timeout is None else timeout)
         explain_at = time.monotonic() + EXPLAIN_AFTER
         with _waiting():
-            for reads in itertools.count():
-                may_wait = not (yield Watch(backoff(reads + 2, 1), deadline - time.monotonic()))
+            while True:
+                may_wait = not (yield Watch())
                 now = time.monotonic()
-                wait = max(min(min(deadline, explain_at) - now, WAIT_MAX) if may_wait else 0, 0.001)
+                wait = max(min(min(deadline, explain_at) - now, WAIT_MAX), 0.001) if may_wait else 0
                 is_explained = now + wait >= explain_at - 0.001
-                path = f"/v1/GetJob?wait={math.ceil(wait * 1000)}ms"
-                body = to_json({"job_id": job_id, **options})
+                limit, step = max(deadline, now) + WAIT_SLACK, None
                 try:
-                    response = yield from self._send("POST", path, body, wait, deadline + WAIT_SLACK)
+                    if may_wait:
+                        job = yield from self._await_job(job_id, options, wait, limit)
+                    else:
+                        job, step = yield from self._read_job(job_id, first_step, limit)
                 except Unavailable as error:
-                    if error.reason != _NO_CONNECTION or time.monotonic() < deadline:
+                    if error.reason != _NO_CONNECTION or (now := time.monotonic()) < deadline:
                         raise
+                    # The job may have finished long ago, so the wait keeps trying while other waits make progress.
+                    if now < min(self._read_at + WAIT_SLACK, deadline + self._timeout):
+                        continue
                     break
-                job = parse_job(response["job"])
-                if job.finished:
+                self._read_at = now = time.monotonic()
+                if job.finished and not step:
                     return job
                 job_id = job.id  # The node follows replacements, and keeps a replaced job only for an hour.
-                is_late = time.monotonic() >= deadline
                 why, situation = "", ""
-                if job.state == "pending" and (is_late or is_explained):
-                    why, situation = yield from self._why(job_id, deadline + WAIT_SLACK)
-                if is_late:
-                    raise WaitTimeout(f"job {job_id} is still {job.state} after {timeout} seconds{why}")
+                if job.state == "pending" and (now >= deadline or is_explained):
+                    why, situation = yield from self._why(job_id, limit)
+                if now >= deadline:
+                    state = "running" if job.finished else job.state  # Only the first step of a run has finished.
+                    raise WaitTimeout(f"job {job_id} is still {state} after {timeout} seconds{why}")
                 if situation == "SITUATION_NO_WORKER":
                     self._warn_once(job.task or "", situation, f"still waiting for job {job_id}{why}")
-                if is_explained:
+                if is_explained or (step and not self._claim_explanation(job.task or "", explain_at)):
                     explain_at = math.inf
+                if step:
+                    yield Follow(*step, min(deadline, explain_at) - time.monotonic())
         raise WaitTimeout(f"job {job_id} could not be read within {timeout} seconds, because the client's other calls "
                           "occupied all its connections")
+
+    def _await_job(self, job_id: str, options: dict[str, Any], wait: float, limit: float) -> Call[JobInfo]:
+        path, body = f"/v1/GetJob?wait={math.ceil(wait * 1000)}ms", to_json({"job_id": job_id, **options})
+        return parse_job((yield from self._send("POST", path, body, wait, limit))["job"])
+
+    def _read_job(self, job_id: str, first_step: bool, limit: float) -> Call[tuple[JobInfo, tuple[str, int] | None]]:
+        """Returns the job and, unless the wait is over, the id of the job to follow and the log index of the read.
+
+        Even the shortest wait would occupy the connection until the node's next tick.
+        """
+        while True:
+            body = to_json({"job_id": job_id, "follow_replacements": True})
+            response = yield from self._send("POST", "/v1/GetJob", body, limit=limit)
+            if not (job := parse_job(response["job"])).replaced_by:
+                break
+            job_id = job.replaced_by
+        if job.finished and job.raw.get("run_id") == job.id and not first_step:
+            for step in reversed((yield from self.run("GetRun", job.id, limit)).steps.values()):
+                if step.state in ("pending", "running"):
+                    return job, (step.job_id, response["index"])
+            job = yield from self._await_job(job.id, {}, 0.001, limit)  # Only a wait reports the whole run.
+        return job, None if job.finished else (job.id, response["index"])
+
+    def _claim_explanation(self, task: str, at: float) -> bool:
+        """Returns True if no other wait is about to check that the task has a worker."""
+        if at < math.inf and self._explain_at.get(task, 0) < time.monotonic():
+            self._explain_at[task] = at
+        return self._explain_at.get(task) == at
 
     def _why(self, job_id: str, limit: float) -> Call[tuple[str, str]]:
         """Returns the cluster's explanation of a job as the suffix of a message, and its Situation. Both can be ""."""

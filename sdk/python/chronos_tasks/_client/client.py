@@ -27,7 +27,7 @@ from . import batches as _batches
 from . import deployment as _deployment
 from . import schedules as _schedules
 from .batches import BatchProgress, Member
-from .calls import STORED_JSON_ERRORS, Call, Calls, LocalStep, Params, TraceHook, Watch, list_filter, result_of
+from .calls import STORED_JSON_ERRORS, Call, Calls, Follow, LocalStep, Params, TraceHook, Watch, list_filter, result_of
 from .runner import REQUESTS_MAX, WATCHES_MAX, Runner
 from .submitter import Submitter
 
@@ -104,7 +104,7 @@ class Client:
                     reply = error
             elif isinstance(step, LocalStep):
                 step.run()
-            elif isinstance(step, Watch):
+            elif isinstance(step, (Watch, Follow)):
                 reply = None  # Each thread has its own connection.
             else:
                 time.sleep(step)
@@ -448,6 +448,7 @@ class AsyncClient:
         self._strict = False
         self._results = ResultTypes()
         self._calls = Calls(endpoints, timeout, trace)
+        self._endpoints = endpoints
         self._transport = AsyncTransport(endpoints, REQUESTS_MAX + WATCHES_MAX)
         self._loops: dict[asyncio.AbstractEventLoop, _LoopState] = {}
 
@@ -456,7 +457,7 @@ class AsyncClient:
             for other in list(self._loops):
                 if other.is_closed():
                     self._loops.pop(other, None)
-            runner = Runner(self._transport)
+            runner = Runner(self._transport, self._endpoints)
             state = self._loops[loop] = _LoopState(runner, Submitter(loop, runner), {})
         return state
 

@@ -6,13 +6,13 @@ import collections
 import time
 from typing import Any, TypeVar, cast
 
-from .._common.http import AsyncTransport, Request
-from .calls import Call, LocalStep, NoConnection, Watch
+from .._common.http import AsyncTransport, Endpoints, Request
+from .calls import Call, Follow, LocalStep, NoConnection, Watch
+from .streams import Streams
 
 T = TypeVar("T")
 REQUESTS_MAX = 32
 WATCHES_MAX = 64  # These requests wait on the node. They have their own connections, so they delay no other call.
-WATCHER_SECONDS = 0.002  # Each further wait lengthens the time between two reads by this much, which bounds their rate.
 
 
 class Slots:
@@ -20,7 +20,7 @@ class Slots:
 
     def __init__(self, count: int) -> None:
         self._free = count
-        self.waiters: collections.OrderedDict[asyncio.Future[bool], None] = collections.OrderedDict()
+        self._waiters: collections.OrderedDict[asyncio.Future[bool], None] = collections.OrderedDict()
 
     def take(self) -> bool:
         """Takes a slot and returns True if one is free."""
@@ -40,7 +40,7 @@ class Slots:
             if not waiter.done():
                 waiter.set_result(False)
 
-        self.waiters[waiter] = None
+        self._waiters[waiter] = None
         timer = loop.call_later(seconds, expire)
         try:
             return await waiter
@@ -50,11 +50,11 @@ class Slots:
             raise
         finally:
             timer.cancel()
-            self.waiters.pop(waiter, None)
+            self._waiters.pop(waiter, None)
 
     def release(self) -> None:
-        while self.waiters:
-            if not (waiter := self.waiters.popitem(last=False)[0]).done():
+        while self._waiters:
+            if not (waiter := self._waiters.popitem(last=False)[0]).done():
                 waiter.set_result(True)
                 return
         self._free += 1
@@ -63,8 +63,9 @@ class Slots:
 class Runner:
     """Runs the calls of one client on one event loop."""
 
-    def __init__(self, transport: AsyncTransport) -> None:
+    def __init__(self, transport: AsyncTransport, endpoints: Endpoints) -> None:
         self._transport = transport
+        self._streams = Streams(transport, endpoints)
         self._requests, self._watches = Slots(REQUESTS_MAX), Slots(WATCHES_MAX)
 
     async def run(self, call: Call[T]) -> T:
@@ -94,11 +95,12 @@ class Runner:
                     if held:
                         held.release()
                         held = None
-                    seconds = min(step.interval + len(self._watches.waiters) * WATCHER_SECONDS, step.seconds_max)
-                    if await self._watches.wait(seconds):
+                    if self._watches.take():
                         held = self._watches
                     else:
                         reply = NoConnection()
+                elif isinstance(step, Follow):
+                    await self._streams.follow(step)
                 elif isinstance(step, LocalStep):
                     await step.run_async()
                 else:

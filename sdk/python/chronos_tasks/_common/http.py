@@ -333,6 +333,7 @@ class _Connection(asyncio.Protocol):
         self.closed = False  # Before Python 3.11, is_closing() stays false after the peer has closed a TLS connection.
         self.response = Response()
         self.waiter: asyncio.Future[None] | None = None
+        self.consume: Callable[[bytearray], None] | None = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = cast(asyncio.Transport, transport)
@@ -343,7 +344,10 @@ class _Connection(asyncio.Protocol):
             self.transport.abort()
             return
         try:
-            if self.response.feed(data):
+            is_complete = self.response.feed(data)
+            if self.consume and self.response.status == 200:
+                self.consume(self.response.body)
+            if is_complete:
                 self.waiter.set_result(None)
         except OSError as error:
             self.fail(error)
@@ -370,8 +374,11 @@ class AsyncTransport:
         self._endpoints, self._idle_max = endpoints, idle_max
         self._idle: dict[tuple[asyncio.AbstractEventLoop, Node], list[_Connection]] = {}
 
-    async def send(self, request: Request) -> Response:
-        """Returns the response. Raises OSError if the connection fails or the time is up."""
+    async def send(self, request: Request, consume: Callable[[bytearray], None] | None = None) -> Response:
+        """Returns the response. Raises OSError if the connection fails or the time is up.
+
+        If the status is 200, `consume` receives the body each time that it grows, and may remove bytes from its start.
+        """
         loop = asyncio.get_running_loop()
         deadline = loop.time() + request.timeout
         idle = self._idle.setdefault((loop, request.node), [])
@@ -380,7 +387,7 @@ class AsyncTransport:
             idle.pop().transport.abort()
         connection = idle.pop() if idle else await self._connect(request, tls)
         response = connection.response = Response()
-        connection.waiter = loop.create_future()
+        connection.waiter, connection.consume = loop.create_future(), consume
         timer = loop.call_at(deadline, connection.fail, TimeoutError("timed out"))
         try:
             connection.transport.write(self._endpoints.encode(request))
@@ -390,7 +397,7 @@ class AsyncTransport:
             raise
         finally:
             timer.cancel()
-            connection.waiter = None
+            connection.waiter = connection.consume = None
         if response.reusable and len(idle) < self._idle_max:
             idle.append(connection)
         else:

@@ -23,9 +23,10 @@ import { Job, type JobWaitOptions, type ResumeOptions, retryRequest, type WaitOp
 import { contentDigest } from './parents';
 import { type ApprovalInfo, type ApproveOptions, Run, runOfJob } from './run';
 import { type Params, type PauseOptions, ScheduleCalls, type ScheduleFilter, type ScheduleOptions, type ScheduleRequest, type TriggerOptions } from './schedule-calls';
+import { isFinished } from './streams';
 import { BatchError, Submits } from './submits';
 import { accepted, bulkKey, type Submitted, submittedOf } from './submitter';
-import { awaited, deadlineOf, isFinished, jobPath, type RawJob, resultOf, Waits } from './waits';
+import { awaited, deadlineOf, jobPath, type RawJob, resultOf, Waits } from './waits';
 
 /** The limit of `CancelJobListRequest.jobIds`. */
 const CANCEL_LIST_MAX = 1000;

@@ -13,8 +13,9 @@ import { type Connection, LAST_RESPONSE_MS } from './connection';
 import type { Encoder } from './encoder';
 import { Job, type JobCalls } from './job';
 import { Parents } from './parents';
+import { isFinished } from './streams';
 import { type Accepted, conflictingJob, type Submitted, Submitter } from './submitter';
-import { isFinished, jobPath, type RawJob, type Waits } from './waits';
+import { jobPath, type RawJob, type Waits } from './waits';
 
 /** At most this many earlier jobs are read at a time to repeat their defaults. */
 const REPEATS_MAX = 500;

@@ -4,10 +4,11 @@ import { ChronosError, JobCancelled, JobFailed, ResultUnusable, WaitTimeout } fr
 import { camelCase, decode } from '../common/json';
 import type { Job as JobInfo, JobState } from '../common/schema';
 import { checkOptions } from '../common/settings';
-import { backoffMs, Transient } from '../common/transport';
+import { backoffMs, sleep, Transient } from '../common/transport';
 import { warnOnce } from '../common/warnings';
-import type { Connection } from './connection';
+import { type Connection, LAST_RESPONSE_MS } from './connection';
 import type { WaitOptions } from './job';
+import { isFinished, Streams } from './streams';
 
 /** The fields of a job that the client reads before it renames them. */
 export interface RawJob {
@@ -20,20 +21,20 @@ export interface RawJob {
   run_id?: string;
 }
 
-/** A waiting request occupies a connection and a watch on the node. Further waits read their job periodically. */
+/** A waiting request occupies a connection and a watch on the node. Further waits share event streams. */
 const WAITING_REQUESTS_MAX = 64;
-/** Each further wait lengthens the interval by this much, which bounds the total rate of reads. */
-const SLEEPER_MS = 2;
 const WAIT_SLICE_MS = 5000;
-
-export function isFinished(job: { state: JobState }): boolean {
-  return job.state !== 'JOB_STATE_PENDING' && job.state !== 'JOB_STATE_RUNNING';
-}
 
 export function resultOf(job: RawJob): unknown {
   if (job.result_error) throw new ResultUnusable(camelCase(job) as JobInfo);
   if (job.state === 'JOB_STATE_COMPLETED') return job.result ?? null;
   throw new (job.state === 'JOB_STATE_CANCELLED' ? JobCancelled : JobFailed)(camelCase(job) as JobInfo);
+}
+
+interface Reading {
+  job: RawJob;
+  /** Unless the wait is over, this is the job to follow, and the log index at which it was unfinished. */
+  next?: [id: string, index: number];
 }
 
 interface Explanation {
@@ -69,12 +70,16 @@ export function awaited<T>(promise: Promise<T>): Promise<T> {
 
 /** @internal */
 export class Waits {
-  readonly #sleepers = new Set<() => void>();
+  readonly #streams: Streams;
   /** The tasks for which a long wait has asked whether they have a worker. */
   readonly #explained = new Set<string>();
   #waitingRequests = 0;
+  /** A wait has last received its job at this time. */
+  #readAt = -Infinity;
 
-  constructor(private readonly connection: Connection) {}
+  constructor(private readonly connection: Connection) {
+    this.#streams = new Streams(connection);
+  }
 
   /** Submits or reads a job, and waits briefly for its end. Returns the job, or only the id of a new one. */
   async request(method: string, path: string, body: string, deadline: number, signal?: AbortSignal) {
@@ -96,63 +101,71 @@ export class Waits {
       });
     } finally {
       this.#waitingRequests--;
-      this.#sleepers.values().next().value?.();
     }
   }
 
-  /** Sleeps for at most `ms`, until a waiting request has ended. The oldest sleeper is woken first. */
-  #sleep(ms: number, signal: AbortSignal | undefined): Promise<void> {
-    signal?.throwIfAborted();
-    return new Promise((resolve) => {
-      const wake = (): void => {
-        clearTimeout(timer);
-        signal?.removeEventListener('abort', wake);
-        this.#sleepers.delete(wake);
-        resolve();
-      };
-      const timer = setTimeout(wake, ms);
-      signal?.addEventListener('abort', wake);
-      this.#sleepers.add(wake);
-    });
+  /** Reads a job, or the job that replaces it, without waiting. */
+  async #read(id: string, firstStep: boolean, deadline: number, signal: AbortSignal | undefined): Promise<Reading> {
+    const send = async (method: string, path: string, body = ''): Promise<unknown> =>
+      decode(await this.connection.send(method, path, body, this.connection.deadline(deadline), signal));
+    const get = (path: string) => send('GET', path) as Promise<{ job: RawJob; index: number }>;
+    let { job, index } = await get(jobPath(id));
+    while (job.replaced_by) ({ job, index } = await get(`${jobPath(job.replaced_by)}?follow_replacements=true`));
+    if (!firstStep && job.run_id === job.id && isFinished(job)) {
+      const { run } = (await send('POST', '/v1/GetRun', JSON.stringify({ id: job.id }))) as { run: { steps: { job_id: string; state: JobState }[] } };
+      const step = run.steps.findLast((each) => !isFinished(each));
+      if (step) return { job, next: [step.job_id, index] };
+      // Only a request that waits reports the whole run.
+      ({ job } = await get(`${jobPath(job.id)}?wait=1ms`));
+    }
+    return isFinished(job) ? { job } : { job, next: [job.id, index] };
   }
 
   /** Returns the job, or the job that replaces it, when it has finished. */
   async wait(id: string, deadline: number, signal: AbortSignal | undefined, firstStep = false): Promise<RawJob> {
     const query = firstStep ? '?first_step=true' : '';
-    let path = jobPath(id);
+    let latest = id;
     const explainAt = performance.now() + WAIT_SLICE_MS;
     for (let reads = 1; ; reads++) {
-      if (!this.mayWait() && !(reads === 1 && this.connection.intercept)) {
-        const intervalMs = backoffMs(reads + 1, 2000) + this.#sleepers.size * SLEEPER_MS;
-        await this.#sleep(Math.max(0, Math.min(intervalMs, deadline - performance.now())), signal);
-      }
-      let job: RawJob | string = '';
+      let job: RawJob | undefined;
+      let next: Reading['next'];
       try {
-        const read = async (url: string): Promise<RawJob> =>
-          (decode(await this.connection.send('GET', url, '', this.connection.deadline(deadline), signal)) as { job: RawJob }).job;
-        let found = await (this.mayWait() ? this.request('GET', path + query, '', deadline, signal) : read(path));
-        // Only a request that waits reports the whole run.
-        if (!firstStep && typeof found !== 'string' && found.run_id === id && found.id === id && isFinished(found)) {
-          found = await read(`${path}?wait=1ms`);
+        if (this.mayWait() && performance.now() < deadline) {
+          const found = await this.request('GET', jobPath(latest) + query, '', deadline, signal);
+          if (typeof found !== 'string') job = found;
         }
-        // A request that waits follows replacements itself.
-        while (typeof found !== 'string' && found.replaced_by) {
-          found = await read(`${jobPath(found.replaced_by)}?follow_replacements=true`);
+        // Without time to wait, the node neither follows replacements nor reports the whole run.
+        if (!job || job.replaced_by || (job.run_id === job.id && performance.now() >= deadline)) {
+          ({ job, next } = await this.#read(latest, firstStep, Math.max(deadline, this.#progressAt(deadline)), signal));
         }
-        if (typeof found !== 'string') path = jobPath(found.id);
-        job = found;
+        this.#readAt = performance.now();
+        latest = job.id;
       } catch (error) {
         if (!(error instanceof Transient) || performance.now() < deadline) throw error;
+        job = undefined;
+        // The job may have finished long ago, so the wait keeps trying while other waits make progress.
+        if (performance.now() < this.#progressAt(deadline) + LAST_RESPONSE_MS / 2) continue;
       }
-      if (typeof job !== 'string' && isFinished(job)) return job;
-      const pending = typeof job !== 'string' && job.state === 'JOB_STATE_PENDING' ? job : undefined;
+      if (job && !next && isFinished(job)) return job;
+      const [path, pending] = [jobPath(latest), job?.state === 'JOB_STATE_PENDING' ? job : undefined];
       if (performance.now() >= deadline) throw new WaitTimeout(id, 'job', textOf(pending && (await this.#why(path, deadline))));
       const task = pending?.spec?.task?.name;
-      if (!task || performance.now() < explainAt || this.#explained.has(task)) continue;
-      this.#explained.add(task);
-      const why = await this.#why(path, Math.min(deadline, performance.now()));
-      if (why?.situation === 'SITUATION_NO_WORKER') warnOnce(`still waiting for task ${task}: ${textOf(why)}`);
+      if (task && performance.now() >= explainAt && !this.#explained.has(task)) {
+        this.#explained.add(task);
+        const why = await this.#why(path, Math.min(deadline, performance.now()));
+        if (why?.situation === 'SITUATION_NO_WORKER') warnOnce(`still waiting for task ${task}: ${textOf(why)}`);
+      }
+      if (!next) continue;
+      const until = task && !this.#explained.has(task) ? Math.min(deadline, explainAt) : deadline;
+      // A test helper has no event stream.
+      if (this.connection.intercept) await sleep(Math.max(0, Math.min(backoffMs(reads + 2, 2000), until - performance.now())), signal);
+      else await this.#streams.follow(...next, until, signal);
     }
+  }
+
+  /** Returns the time of the latest read of any wait, but at most the timeout of a call after `deadline`. */
+  #progressAt(deadline: number): number {
+    return Math.min(this.#readAt, deadline + this.connection.callTimeoutMs);
   }
 
   /** Returns the cluster's explanation of the job at `path`, or undefined if it is not available. */

@@ -66,6 +66,8 @@ function partsOf(body: Buffer): string[] {
   return parts;
 }
 
+export type Consumer = (data: Buffer) => void;
+
 /** Parses one response incrementally. */
 export class Parser {
   head = '';
@@ -78,6 +80,9 @@ export class Parser {
   /** If the body does not arrive in one piece, the first `length` bytes of this buffer collect it. */
   private buffer: Buffer | undefined;
   private length = 0;
+
+  /** If the status is 200, `consume` receives the pieces of a streamed body, which the response then omits. */
+  constructor(private readonly consume?: Consumer) {}
 
   /** Returns the response if the end of the connection completes it. */
   close(): Response | undefined {
@@ -131,6 +136,10 @@ export class Parser {
   }
 
   private collect(data: Buffer): void {
+    if (this.consume && this.status === 200) {
+      this.consume(data);
+      return;
+    }
     if (!this.buffer || this.buffer.length - this.length < data.length) {
       const larger = acquireBuffer(this.length + data.length);
       this.buffer?.copy(larger, 0, 0, this.length);
@@ -177,7 +186,7 @@ class Connection {
     });
   }
 
-  exchange(write: (socket: net.Socket) => void, timeoutMs: number, signal: AbortSignal | undefined): Promise<Response> {
+  exchange(write: (socket: net.Socket) => void, timeoutMs: number, signal: AbortSignal | undefined, consume?: Consumer): Promise<Response> {
     return new Promise((resolve, reject) => {
       const abort = (): void => {
         finish(new Error('the request was aborted'));
@@ -193,7 +202,7 @@ class Connection {
       };
       this.finish = finish;
       write(this.socket);
-      this.parser = new Parser();
+      this.parser = new Parser(consume);
       this.timeoutMs = timeoutMs;
       this.deadline = performance.now() + timeoutMs;
       if (this.deadline >= this.timerAt) this.timer?.ref();
@@ -251,9 +260,10 @@ export class Pool {
     body: string,
     timeoutMs: number,
     signal?: AbortSignal,
+    consume?: Consumer,
   ): Promise<Response> {
     const connection = this.take();
-    const response = await connection.exchange(this.write.bind(this, method, path, body), timeoutMs, signal);
+    const response = await connection.exchange(this.write.bind(this, method, path, body), timeoutMs, signal, consume);
     connection.idleSince = performance.now();
     if (this.idle.push(connection) > IDLE_CONNECTIONS_MAX) this.idle.shift()?.socket.destroy();
     if (this.isRetired) this.close();

@@ -163,6 +163,11 @@ export class Transport {
     throw error;
   }
 
+  /** Passes the body of a stream to `consume`, and returns when the node ends or rejects it. */
+  async stream(path: string, timeoutMs: number, signal: AbortSignal, consume: (data: Buffer) => void): Promise<void> {
+    await this.pool(this.current).request('GET', path, '', timeoutMs, signal, consume);
+  }
+
   /** Returns the pool of an address, with the current credentials. */
   pool(index: number): Pool {
     this.credentials.refresh();

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { mkdirSync, writeFileSync } from 'node:fs';
-import { createServer as createWebServer } from 'node:http';
+import { createServer as createWebServer, request as forward } from 'node:http';
 import { createRequire } from 'node:module';
 import { createServer } from 'node:net';
 import { text } from 'node:stream/consumers';
@@ -337,6 +337,34 @@ withApp('a position names a job of the same call only', async ({ app, task }) =>
   const [first, second] = await app.client.submitMany(requests);
   assert.deepEqual((await second.info()).after, [first.id]);
   await assert.rejects(Promise.all(requests.map((request) => app.client.submit(request))), /of the same call/);
+});
+
+withApp('waits beyond the 64th share event streams, and each ends with its job', async ({ queue }) => {
+  const followed = new Set();
+  const server = createWebServer((request, response) => {
+    const { url, method, headers } = request;
+    const upstream = forward(`http://${process.env.CHRONOS_ADDRESS}${url}`, { method, headers }, (reply) => {
+      if (reply.statusCode === 200) for (const [, id] of url.matchAll(/job_ids=(\w+)/g)) followed.add(id);
+      reply.on('error', () => response.destroy()).pipe(response.writeHead(reply.statusCode, reply.headers));
+    });
+    request.pipe(upstream.on('error', () => response.destroy()));
+    response.on('close', () => upstream.destroy());
+  });
+  await listen(server);
+  const client = new Client({ address: `127.0.0.1:${server.address().port}` });
+  const jobs = await client.submitMany(Array.from({ length: 700 }, () => ({ shell: 'true', queue, delayMs: 3_600_000 })));
+  let ended = 0;
+  const waits = jobs.map((job) => job.wait().finally(() => ended++));
+  await until(() => jobs.slice(64).every(({ id }) => followed.has(id)));
+  // An open stream wakes only its oldest wait without an event.
+  for (const i of [699, 500, 300]) {
+    await jobs[i].cancel();
+    assert.equal((await waits[i]).id, jobs[i].id);
+  }
+  assert.equal(ended, 3);
+  assert.equal((await jobs[500].wait({ timeoutMs: 0 })).state, 'JOB_STATE_CANCELLED');
+  await client.cancelMany(jobs.map(({ id }) => id));
+  assert.deepEqual(new Set((await Promise.all(waits)).map(({ state }) => state)), new Set(['JOB_STATE_CANCELLED']));
 });
 
 withApp('a wait ends with its signal or timeout, and lists filter by label and state', async ({ app, queue, task }) => {
