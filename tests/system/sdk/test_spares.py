@@ -2,7 +2,9 @@
 """In the isolated workers of both SDKs, the job after a failure runs in a spare process that is already loaded.
 
 Real workers run the programs below against one node. The programs append their events to a ledger, and an import waits
-while the file `closed` exists. SDKS selects some of python, python-async, python-repeated and typescript.
+while the file `closed` exists. An import also reads the file `session`. A change of that file stands for the loss of
+the import's connections, and fails the jobs that use them. SDKS selects some of python, python-async, python-repeated
+and typescript.
 """
 import functools
 import os
@@ -19,8 +21,9 @@ sys.path.insert(0, str(ROOT / "sdk/python"))
 import chronos_tasks as sdk  # noqa: E402
 
 WAIT_S = 60
+FORKED = ("python", "python-async")
 PYTHON = """
-import atexit, os, time
+import atexit, os, pathlib, time
 import chronos_tasks
 from chronos_tasks._worker import spares
 
@@ -28,35 +31,48 @@ def note(word):
     with open("ledger", "a") as ledger:
         ledger.write(f"{word} {os.getpid()}\\n")
 
-def work(fails):
+def work(fails, connects=False):
     note("job")
-    if fails:
+    if fails or connects and session != pathlib.Path("session").read_text():
         raise ValueError("no")
     return os.getpid()
 
-async def work_async(fails):
-    return work(fails)
+async def work_async(fails, connects=False):
+    return work(fails, connects)
+
+def hold():
+    note("hold")
+    while not os.path.exists("released"):
+        time.sleep(0.02)
 
 while os.path.exists("closed"):
     time.sleep(0.02)
+session = pathlib.Path("session").read_text()
 if os.environ["KIND"] == "python-repeated":
     atexit.register(note, "atexit")
 spares.LIFETIME = float(os.environ["LIFETIME"])
 app = chronos_tasks.App(os.environ["QUEUE"])
 app.task("work", isolate=True)(work_async) if os.environ["KIND"] == "python-async" else app.task(work)
+if os.environ["KIND"] == "python-repeated":
+    app.task(hold)
 app.on_process_start(lambda: note("start"))
 app.on_process_exit(lambda: note("exit"))
 app.run(processes=int(os.environ["SIZE"]))
 """
 NODE = """
-const { appendFileSync, existsSync } = require('node:fs');
+const { appendFileSync, existsSync, readFileSync } = require('node:fs');
 const note = (word) => appendFileSync('ledger', `${word} ${process.pid}\\n`);
 while (existsSync('closed')) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 20);
+const session = readFileSync('session', 'ascii');
 const app = new (require('./sdk.cjs').App)(process.env.QUEUE);
-app.task('work', ({ fails }) => {
+app.task('work', ({ fails, connects }) => {
   note('job');
-  if (fails) throw new Error('no');
+  if (fails || (connects && session !== readFileSync('session', 'ascii'))) throw new Error('no');
   return process.pid;
+});
+app.task('hold', async () => {
+  note('hold');
+  while (!existsSync('released')) await require('node:timers/promises').setTimeout(20);
 });
 app.onProcessStart(() => note('start'));
 app.onProcessExit(() => note('exit'));
@@ -71,6 +87,7 @@ class Worker:
         self.directory = pathlib.Path(temporary_directory())
         self.name = self.directory.name.replace(".", "-")
         (self.directory / "ledger").touch()
+        (self.directory / "session").touch()
         program, script, text = ("node", "app.cjs", NODE) if kind == "typescript" else (
             sys.executable, "app.py", PYTHON)
         (self.directory / script).write_text(text, encoding="ascii")
@@ -88,6 +105,17 @@ class Worker:
         jobs = client.submit_many([sdk.JobRequest.task(f"{self.name}:work", {"fails": fails}, queue=self.name)
                                    for fails in failures])
         return [job.wait(WAIT_S * checks.PATIENCE_MAX) for job in jobs]
+
+    def query(self, retry: int = 0, fails: bool = False, connects: bool = True, delay: float = 1) -> sdk.JobRequest:
+        """Returns a job that by default uses the connections of the import."""
+        return sdk.JobRequest.task(f"{self.name}:work", {"fails": fails, "connects": connects}, queue=self.name,
+                                   retry=sdk.Retry(retry, delay=delay) if retry else 0)
+
+    def drop_connections(self, spares: int) -> None:
+        """Breaks the connections of all processes, once this many spares have loaded."""
+        wait_for(lambda: len(found := self.spares()) == spares and all(map(is_loaded, found)), WAIT_S)
+        with open(self.directory / "session", "a", encoding="ascii") as session:
+            session.write("x")
 
     def events(self) -> list[tuple[str, int]]:
         words = (self.directory / "ledger").read_text(encoding="ascii").split()
@@ -150,6 +178,55 @@ def test_burst(c: checks.Checks, kind: str) -> None:
     c.equal(f"{kind}: a spare calls no exit hook", sorted(worker.noted("exit")), sorted(worker.noted("start")))
 
 
+def test_retry(c: checks.Checks, kind: str) -> None:
+    worker = Worker(kind)
+    worker.run(False)
+    if kind in FORKED:
+        spare, = wait_for(worker.spares, WAIT_S)
+        c.equal(f"{kind}: a retry runs in a forked spare",
+                (client.submit(worker.query(1, fails=True)).wait(WAIT_S).state, worker.noted("job")[-1]),
+                ("failed", spare))
+    else:
+        worker.drop_connections(1)
+        job = client.submit(worker.query(1)).wait(WAIT_S)
+        c.equal(f"{kind}: a retry gets new connections", (job.state, len(worker.noted("job"))), ("completed", 3))
+        worker.drop_connections(1)
+        spare, = worker.spares()
+        (worker.directory / "closed").touch()
+        retried, other = client.submit_many([worker.query(1), worker.query(connects=False)])
+        c.equal(f"{kind}: another job needs no import meanwhile", other.wait(WAIT_S).result, spare)
+        (worker.directory / "closed").unlink()
+        c.equal(f"{kind}: its success does not qualify the process for the retry", retried.wait(WAIT_S).state,
+                "completed")
+    c.equal(f"{kind}: it stops", worker.stop(), 0)
+
+
+def test_immediate_retries(c: checks.Checks, kind: str) -> None:
+    worker = Worker(kind, size=2)
+    jobs = client.submit_many([worker.query(2, fails=i % 4 == 0, delay=0.001) for i in range(12)])
+    c.equal(f"{kind}: jobs end between immediate retries", [job.wait(WAIT_S).state for job in jobs],
+            ["failed", "completed", "completed", "completed"] * 3)
+    c.equal(f"{kind}: each attempt has run once", (len(worker.noted("job")), worker.stop()), (18, 0))
+
+
+def test_stale_spares(c: checks.Checks, kind: str) -> None:
+    worker = Worker(kind, size=3)
+    worker.run(*[True] * 9)  # The burst raises the number of spares.
+    wait_for(lambda: len(worker.noted("start")) == 12, WAIT_S)
+    worker.drop_connections(3)
+    stale = worker.spares()
+    # Two regular processes get a long job each, so that only the third one and its successors take jobs.
+    for _ in range(2):
+        client.submit(sdk.JobRequest.task(f"{worker.name}:hold", {}, queue=worker.name))
+    wait_for(lambda: len(worker.noted("hold")) == 2, WAIT_S)
+    c.equal(f"{kind}: only one of three stale spares fails a job",
+            [client.submit(worker.query()).wait(WAIT_S).state for _ in range(3)],
+            ["failed", "failed", "completed"])
+    c.check(f"{kind}: the others exit", poll_for(lambda: not any(map(processes.alive, stale)), WAIT_S))
+    (worker.directory / "released").touch()
+    c.equal(f"{kind}: it stops", worker.stop(), 0)
+
+
 def test_idle(c: checks.Checks, kind: str) -> None:
     worker = Worker(kind, lifetime=2)
     first = worker.run(False)[0].result
@@ -169,5 +246,7 @@ if __name__ == "__main__":
     bytecode = temporary_directory()
     workers: list[Worker] = []
     checks.run(*(functools.update_wrapper(functools.partial(test, kind=kind), test)
-                 for kind in kinds for test in (test_replacement, test_burst, test_idle)),
+                 for kind in kinds for test in (
+                     test_replacement, test_burst, test_retry, test_immediate_retries, test_stale_spares, test_idle)
+                 if test is not test_stale_spares or kind not in FORKED),
                on_failure=lambda: print(workers[-1].log()[-3000:]))

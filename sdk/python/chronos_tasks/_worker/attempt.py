@@ -113,6 +113,10 @@ class Attempt:
         """True if this runs the on_success functions of a completed job instead of a handler."""
         return "result" in self.assignment
 
+    @property
+    def is_retry(self) -> bool:
+        return bool(self.assignment.get("failures")) and not self.is_success_call
+
     def advance(self, state: State) -> None:
         assert state in _NEXT_STATES[self.state], f"job {self.key[0]} went from {self.state.name} to {state.name}"
         self.state = state

@@ -120,6 +120,9 @@ class Child:
         self.killed = False
         self.retiring = self.only_calls_hooks  # The process takes no more attempts, and exits after its last one.
         self.born = time.monotonic()
+        self.loaded_at = math.inf  # As a spare, the process has finished loading at this time.
+        self.is_early = False  # The process has begun its own import while its predecessor was alive.
+        self.has_ended_attempt = False  # An attempt has ended without ending the process.
         self._loading_time = 0.0  # As a spare, the process has spent this many seconds on its start.
         # The deadline limits the start hooks, and later the exit hooks.
         allowance = 2 * pool.start_time if hooks_timeout else 0.0  # The hooks for crashes must wait for the start.
@@ -153,6 +156,7 @@ class Child:
             except OSError:
                 os.close(self._tie)
                 raise
+        self.is_forked = not pool.launcher.obstacle
         descriptors.remember(self._tickets_out.fileno())
         self._loop.add_reader(self._channel, self._read)
 
@@ -340,6 +344,7 @@ class Child:
         if kind in ("end", "stopped"):
             attempt = self.attempts.pop(number)
             attempt.started = attempt.started or now
+            self.has_ended_attempt = True
             self.pool.conclude(attempt, kind, body)
             return True
         if kind == "ready":
@@ -348,6 +353,7 @@ class Child:
         elif kind == "loaded":
             if self._is_spare and self.usable:
                 self.is_loaded, self.deadline, self._loading_time = True, math.inf, now - self.born
+                self.loaded_at = now
         elif kind == "retire":
             self.pool.replace(self, body)
         elif subject := self.attempts.get(number):  # A thread or task can still log after the end of its attempt.

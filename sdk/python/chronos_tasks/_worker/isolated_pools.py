@@ -4,6 +4,7 @@ from __future__ import annotations
 import math
 import time
 
+from .attempt import Attempt
 from .channel import SHUTTING_DOWN
 from .child import Child
 from .launcher import Launcher, Role
@@ -22,15 +23,51 @@ def _accepts(child: Child, now: float) -> bool:
 
 
 class IsolatedPool(Pool):
-    """A pool that replaces a process after each failed attempt, and so keeps spares."""
+    """A pool that replaces a process after each failed attempt, and so keeps spares.
+
+    The cause of a failure may have broken the connections of a spare's import too. A retry therefore never starts in
+    an early process (Child.is_early). If necessary, the pool renews one: it replaces it with a process that has started
+    after the early one's promotion.
+    """
 
     def __init__(self, program: Program, size: int, launcher: Launcher) -> None:
         super().__init__(program, size, launcher)
         self._spares = Spares(self, Role(self.kind, list(program.tasks)), size)
         self._noted_number = 0  # maintain() has seen the attempts up to this number.
+        self._renewed: Child | None = None  # This early process is exiting for a retry, or has no replacement yet.
 
     def _new_child(self, group: int) -> Child:
-        return (self._spares.take() if self._has_started else None) or super()._new_child(group)
+        since = 0.0
+        if self._renewed and self._renewed not in self.children:
+            since, self._renewed = self._renewed.born, None
+        if not (self._has_started and (spare := self._spares.take(since))):
+            return super()._new_child(group)
+        spare.is_early = not (since or spare.is_forked)
+        return spare
+
+    def _end_attempts(self, child: Child, exit_text: str) -> None:
+        if child.is_early and child.attempts and not child.has_ended_attempt:
+            self._spares.discard(loaded_before=child.born)  # They are likely to fail their first attempts too.
+        super()._end_attempts(child, exit_text)
+
+    def _send(self, child: Child, count: int, now: float) -> None:
+        """Sends at most `count` attempts from the backlog to a process, or renews it if a retry needs its place."""
+        attempts: list[Attempt] = []
+        passed: list[Attempt] = []
+        while self.backlog and len(attempts) < count:
+            if not (child.is_early and self.backlog[0].is_retry):
+                attempts.append(self.backlog.popleft())
+            elif self.ready() < self.size:  # The retry waits for the replacement that is in progress.
+                passed.append(self.backlog.popleft())
+            else:
+                if not (attempts or child.attempts):
+                    self._renewed = child
+                    child.retire()
+                    self.changed()
+                break
+        self.backlog.extendleft(reversed(passed))
+        if attempts:
+            child.send(attempts, now)
 
     def _needs_spare(self) -> bool:
         return self._has_started and self.size > 0 and self._spares.is_short() and not (
@@ -67,9 +104,8 @@ class SyncPool(IsolatedPool):
                     child.take_back()
         if self.backlog and free:
             share = math.ceil((len(self.backlog) + sum(len(child.attempts) for child in free)) / len(free))
-            for child in sorted(free, key=lambda child: len(child.attempts)):
-                if (count := min(share - len(child.attempts), len(self.backlog))) > 0:
-                    child.send([self.backlog.popleft() for _ in range(count)], now)
+            for child in sorted(free, key=lambda child: (len(child.attempts), child.is_early)):
+                self._send(child, share - len(child.attempts), now)
 
 
 class IsolatedAsyncPool(IsolatedPool):
@@ -79,6 +115,6 @@ class IsolatedAsyncPool(IsolatedPool):
     is_async = True
 
     def dispatch(self) -> None:
-        for child in self.children:
-            if self.backlog and child.ready and child.usable and not child.attempts:
-                child.send([self.backlog.popleft()], time.monotonic())
+        for child in sorted(self.children, key=lambda child: child.is_early):
+            if child.ready and child.usable and not child.attempts:
+                self._send(child, 1, time.monotonic())

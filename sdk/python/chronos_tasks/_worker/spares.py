@@ -32,9 +32,9 @@ class Spares:
         self._taken_at = self._missed_at = self._retry_at = 0.0
         self._expiry: asyncio.TimerHandle | None = None
 
-    def take(self) -> Child | None:
-        """Returns the oldest spare, which becomes a regular process. It may still be loading."""
-        spare = next((child for child in self.children if child.usable), None)
+    def take(self, since: float) -> Child | None:
+        """Promotes and returns the oldest spare that has started since this time. It may still be loading."""
+        spare = next((child for child in self.children if child.usable and child.born >= since), None)
         self._taken_at = time.monotonic()
         if not (spare and spare.is_loaded):
             self._wanted, self._missed_at = min(self._wanted + 1, self._limit), self._taken_at
@@ -42,6 +42,11 @@ class Spares:
             self.children.remove(spare)
             spare.promote()
         return spare
+
+    def discard(self, loaded_before: float) -> None:
+        for child in self.children:
+            if child.usable and not child.is_forked and child.loaded_at < loaded_before:
+                child.retire()
 
     def supervise(self, is_shutting_down: bool) -> None:
         """Removes the spares that have exited, and ends those that are too old."""

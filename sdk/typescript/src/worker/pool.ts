@@ -4,6 +4,10 @@
 // the attempt is reported, so nothing overlaps a retry. A replacement starts after the exit, so there are never more
 // than `size` processes, apart from the spares. A spare has loaded the script, and waits before its start hooks, so it
 // opens none of their connections until it replaces a process.
+//
+// The cause of a failure may have broken the connections of a spare's script too. A retry therefore never starts in an
+// early process, which has begun to load while its predecessor was alive. If necessary, the pool renews one: it replaces
+// it with a process that has started after the exit of that predecessor.
 import type { ChildProcess } from 'node:child_process';
 import type { Duplex } from 'node:stream';
 import type { Assignment, SaveReply } from '../common/assignment';
@@ -51,6 +55,13 @@ interface Member {
   /** A `loaded` process is a spare. One that is `reporting` runs success hooks, and one that is `leaving` has been asked to exit. */
   state: 'starting' | 'loaded' | 'idle' | 'busy' | 'reporting' | 'leaving';
   isSpare: boolean;
+  readonly startedAt: number;
+  /** As a spare, the process has finished loading at this time. */
+  loadedAt?: number;
+  /** Only an early process has this time, at which it has replaced its predecessor. */
+  promotedAt?: number;
+  /** The process exits to make room for a retry. */
+  isRenewed?: boolean;
   job?: Job | undefined;
   /** The hooks for an abandoned job wait for the process's last message, which shows whether it has called them. */
   abandoned?: { job: Job; error: Stopped };
@@ -86,6 +97,10 @@ const FLAGS_WITH_VALUE = ['--inspect-port', '--watch-path', '--watch-kill-signal
 
 function canStart({ state, child }: Member): boolean {
   return state === 'idle' && isAlive(child);
+}
+
+function canStartRetry(member: Member): boolean {
+  return canStart(member) && member.promotedAt === undefined;
 }
 
 /** Kills a handler process with its group and its descendants. */
@@ -136,8 +151,19 @@ export class Pool implements Runner {
     return !this.find((member) => member.state === 'busy');
   }
 
+  admit({ failures }: Assignment): boolean {
+    if (!failures || this.find(canStartRetry)) return true;
+    const early = this.find(canStart);
+    const isReplacing = this.restarts.size > 0 || this.find(({ isRenewed, isSpare, state }) => isRenewed ?? (!isSpare && state === 'starting'));
+    if (early && !isReplacing) {
+      early.isRenewed = true;
+      this.retire(early);
+    }
+    return false;
+  }
+
   start(serial: number, assignment: Assignment): undefined {
-    const member = this.find(canStart);
+    const member = this.find(assignment.failures ? canStartRetry : canStart);
     if (!member) throw new Error('no handler process is idle');
     member.state = 'busy';
     member.job = { serial, assignment, hasStarted: false };
@@ -228,15 +254,23 @@ export class Pool implements Runner {
     this.host.setCapacity([...this.members].filter(({ state }) => state === 'idle' || state === 'busy').length);
   }
 
-  /** Replaces a process that has exited with the oldest spare, which may still be loading, or else with a new process. */
-  private replace(): void {
-    const spare = this.find(({ isSpare, state, problem, child }) => isSpare && state !== 'leaving' && !problem && isAlive(child));
+  /** Replaces a process that has exited with the oldest suitable spare, which may still be loading, or else with a new process. */
+  private replace({ isRenewed, promotedAt = 0, jobs }: Member): void {
+    // If an early process has not completed its first attempt, the spares that are as old are likely to fail too.
+    if (jobs === 0 && !isRenewed) {
+      for (const other of this.members) if (other.state === 'loaded' && (other.loadedAt ?? Infinity) < promotedAt) this.retire(other);
+    }
+    const since = isRenewed ? promotedAt : 0;
+    const spare = this.find(
+      ({ isSpare, state, problem, child, startedAt }) => isSpare && state !== 'leaving' && !problem && startedAt >= since && isAlive(child),
+    );
     if (spare?.state !== 'loaded') {
       this.sparesWanted = Math.min(this.sparesWanted + 1, this.options.size, SPARES_MAX);
       this.missedAt = performance.now();
     }
     if (!spare) this.add();
     else spare.isSpare = false;
+    if (spare && !isRenewed) spare.promotedAt = performance.now();
     if (spare?.state === 'loaded') this.loaded(spare);
     this.addSparesLater();
   }
@@ -247,7 +281,8 @@ export class Pool implements Runner {
     clearTimeout(member.timer);
     member.state = member.isSpare ? 'loaded' : 'starting';
     member.timer = member.isSpare ? setTimeout(this.retire.bind(this, member), SPARE_LIFETIME_MS) : setTimeout(endSlowStart, START_MS, member);
-    if (!member.isSpare) this.send(member, { type: 'start' });
+    if (member.isSpare) member.loadedAt = performance.now();
+    else this.send(member, { type: 'start' });
   }
 
   private addSparesLater(delayMs = SPARE_DELAY_MS): void {
@@ -299,7 +334,7 @@ export class Pool implements Runner {
     const timer = setTimeout(() => {
       endSlowStart(member);
     }, START_MS);
-    const member: Member = { child, tag, state: 'starting', isSpare, jobs: 0, graceMs: 0, timer };
+    const member: Member = { child, tag, state: 'starting', isSpare, startedAt: performance.now(), jobs: 0, graceMs: 0, timer };
     this.members.add(member);
     child.stdio[FROM_WORKER_FD]?.on('error', () => undefined); // The process has exited, which is handled below.
     const lastMessage = new Promise<void>((resolve) => {
@@ -428,7 +463,7 @@ export class Pool implements Runner {
     } else if (state === 'starting') {
       this.startFailed(member.problem ?? `it ${how}`);
     } else if (state === 'leaving') {
-      this.replace();
+      this.replace(member);
     } else {
       const message = `the handler's process ${how}`;
       const activity = state === 'reporting' ? ` during onSuccess, which may take at most ${SUCCESS_HOOKS_MS} ms` : '';
@@ -438,7 +473,7 @@ export class Pool implements Runner {
       const outcome = { outcome: 'failed', message, stack: `${message}\n`, final: false, delayMs: 0 } as const;
       if (job?.hasStarted) this.host.finish(job.serial, outcome, true);
       else if (job) this.host.post({ type: 'unstarted', serial: job.serial, cause: "the handler's process ended before the job started" });
-      this.replace();
+      this.replace(member);
     }
   }
 

@@ -19,6 +19,8 @@ export interface Runner {
   readonly isFree: boolean;
   /** This is true if no attempt is running. */
   readonly isIdle: boolean;
+  /** Returns false if this attempt must wait although the runner is free. The runner then prepares a process for it. */
+  admit?(assignment: Assignment): boolean;
   /** Starts an attempt. If its handler runs on this thread, the result shows whether the attempt has ended. */
   start(serial: number, assignment: Assignment): Pick<Attempt, 'ended' | 'signalsRead'> | undefined;
   /** Asks a handler to stop. */

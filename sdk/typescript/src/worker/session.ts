@@ -296,11 +296,14 @@ export class Session {
     this.#starting = true;
     let sliceEnd = performance.now() + TIME_SLICE_MS;
     for (let delivery; this.#runner.isFree && (delivery = this.#deliveries[0]); ) {
-      const serial = delivery.serial++;
-      const assignment = delivery.assignments[delivery.next++];
-      if (delivery.next >= delivery.assignments.length) this.#deliveries.shift();
+      const { serial } = delivery;
+      const assignment = delivery.assignments[delivery.next];
+      const isDue = assignment && this.#shared.isNext(serial);
+      if (isDue && this.#runner.admit?.(assignment) === false) break;
+      delivery.serial++;
+      if (++delivery.next >= delivery.assignments.length) this.#deliveries.shift();
       // After a suspension of the process, this thread can run before the poller has released the waiting jobs.
-      if (!assignment || process.uptime() > delivery.expiresAtS || !this.#shared.claim(serial)) continue;
+      if (!isDue || process.uptime() > delivery.expiresAtS || !this.#shared.claim(serial)) continue;
       if (assignment.start_by_ms && process.uptime() > delivery.sentAtS + assignment.start_by_ms / 1000) {
         this.#post({ type: 'unstarted', serial, cause: 'a late start could exceed the rate of its key' });
         continue;

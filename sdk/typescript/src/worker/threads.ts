@@ -126,6 +126,11 @@ export class Shared {
     return Atomics.compareExchange(this.counters, NEXT_TO_START, serial | 0, (serial + 1) | 0) === (serial | 0);
   }
 
+  /** Main thread: returns true if `claim` would succeed now. */
+  isNext(serial: number): boolean {
+    return Atomics.load(this.counters, NEXT_TO_START) === (serial | 0);
+  }
+
   /** Poller: returns the number of the first attempt that has not started. `end` is the number of the next arrival. */
   firstUnstarted(end: number): number {
     return end - ((end - Atomics.load(this.counters, NEXT_TO_START)) | 0);
