@@ -46,8 +46,8 @@ MUTANTS = [
     ("tasks-zero-retries-are-ignored", OPTIONS, "spec->no_retry || ", "", caught(MODEL + "|counts for only 0 bytes")),
     ("tasks-retry-keeps-inherited-attempts", "src/core/fsm/jobs/retry_job.c", "old->inherited_options.len > 0",
      "old->inherited_options.len > 999", caught(MODEL + "|attempt or token")),
-    ("tasks-last-attempt-is-prefetched", "src/core/fsm/jobs/apply_assign_job.c", "|| is_costly_prefetch(w, &rec)",
-     "|| (false && is_costly_prefetch(w, &rec))", caught(MODEL + "|counts for only 0 bytes")),
+    ("tasks-last-attempt-is-prefetched", "src/core/fsm/jobs/apply_assign_job.c", "|| (prefetches(w) &&",
+     "|| (false &&", caught(MODEL + "|counts for only 0 bytes")),
     ("tasks-broadcast-changes-queue", "src/core/controllers/queues/broadcasts.c",
      "strcmp(x->queue, queue) == 0 && !take(", "!take(", caught("a broadcast that was not sent")),
 ]

@@ -109,6 +109,17 @@ static size_t split(const char *text, struct member ret[FSM_AFTER_MAX]) {
     return count;
 }
 
+/* Returns true if @up, or an item of that completed step, has an unusable HTTP response. */
+static bool is_unusable(const struct job_model *m, const struct jm_job *up) {
+    const bool has_items = up->batch && up->run && up->state == JM_STATE(COMPLETED);
+
+    for (size_t i = 0; has_items && i < up->batch->total; i++)
+        if (jm_member_state(m, up->batch, i) == JM_STATE(COMPLETED) &&
+            job_model_find(m, up->batch->slots[i].seq)->bad_response)
+            return true;
+    return up->bad_response;
+}
+
 /* Returns true if the attempt @token of @j needs an HTTP response that is unusable. */
 static bool lacks_result(const struct job_model *m, const struct jm_job *j, uint64_t token) {
     if (!j->leaders || j->spec.ignores_inputs ||
@@ -117,7 +128,7 @@ static bool lacks_result(const struct job_model *m, const struct jm_job *j, uint
     for (size_t i = 0; i < j->leaders->count; i++) {
         const struct jm_job *up = job_model_find(m, j->leaders->seqs[i]);
 
-        if (up->bad_response && up->ended_index <= token)
+        if (is_unusable(m, up) && up->ended_index <= token)
             return true;
     }
     return false;
@@ -188,7 +199,7 @@ static bool has_inputs(struct world *w, const struct jm_job *j, uint64_t token, 
         if (up->state < JM_STATE(COMPLETED) || up->ended_index > token ||
             (up->state != JM_STATE(COMPLETED) && (!up->batch || up->run)))
             continue;
-        if (up->bad_response || (j->batch && j->batch->source == up->seq))
+        if (is_unusable(m, up) || (j->batch && j->batch->source == up->seq))
             continue;
         while (k < count && members[k].key != key)
             k++;

@@ -640,7 +640,7 @@ SHAPE(schedule_shape,
     SAME(skips_days), SAME(mixed), SAME(paused_in_group), SAME(postponed), SAME(boot_deferred),
     SAME(open_runs), SAME(buffered), SAME(job_bytes), SAME(paused), SAME(alarmed), SAME(broken),
     SAME(promised), SAME(late), SAME(stalled), SAME(expecting), SAME(unreported), SAME(health),
-    SAME(counted),
+    SAME(counted), SAME(has_after), SAME(names),
     CUSTOM(next, schedule_next),
     CUSTOM(prev, schedule_prev));
 #undef SHAPE_TYPE

@@ -148,7 +148,7 @@ function WorkerTable({ workers, isApplication, reload }: { workers: WorkerStatus
         <>
           <Gauge part={w.running - w.http_running} of={w.slots} />
           {w.running - w.http_running} of {w.slots}
-          {w.http_running > 0 && `, HTTP ${w.http_running} of ${w.http_slots}`}
+          {w.http_running > 0 && `, HTTP ${String(w.http_running)} of ${String(w.http_slots)}`}
         </>,
         w.last_heartbeat_ms < 0 ? 'unknown' : `${elapsedText(w.last_heartbeat_ms)} ago`,
         w.queues.join(', ') || 'all',

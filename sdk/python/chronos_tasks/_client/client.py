@@ -160,7 +160,7 @@ class Client:
              labels: Mapping[str, str] | None = None, schedule: str = "",
              waiting: Iterable[WaitReason] = ()) -> Iterator[JobInfo]:
         """Yields the jobs that match all filters, newest first and without their output."""
-        check_task_filter(self._namespace, self._results, task)
+        check_task_filter(self._namespace.app, self._results, task)
         yield from self._list(list_filter(queue, task, states, labels, self._namespace.resolve(schedule), waiting))
 
     def _list(self, filters: dict[str, Any]) -> Iterator[JobInfo]:
@@ -545,7 +545,7 @@ class AsyncClient:
                    labels: Mapping[str, str] | None = None, schedule: str = "",
                    waiting: Iterable[WaitReason] = ()) -> AsyncIterator[JobInfo]:
         """See Client.jobs."""
-        check_task_filter(self._namespace, self._results, task)
+        check_task_filter(self._namespace.app, self._results, task)
         filters = list_filter(queue, task, states, labels, self._namespace.resolve(schedule), waiting)
         async for job in self._list(filters):
             yield job

@@ -4,12 +4,9 @@ from __future__ import annotations
 import functools
 import logging
 from collections.abc import Container, Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from .jobs import strings
-
-if TYPE_CHECKING:
-    from .schedules import Namespace
 
 DEFAULT_TIMEOUT_MS = 300_000
 _log = logging.getLogger("chronos_tasks")
@@ -54,8 +51,8 @@ def warn_once(message: str) -> None:
     _log.warning("%s", message)
 
 
-def check_task_filter(namespace: Namespace, tasks: Container[str], task: str) -> None:
+def check_task_filter(app: str | None, tasks: Container[str], task: str) -> None:
     """Raises ValueError if a list of jobs names one of the app's tasks without its namespace."""
-    if namespace.app and f"{namespace.app}:{task}" in tasks:
-        raise ValueError(f'jobs(task="{task}") would omit the jobs of this app; pass "{namespace.app}:{task}", or use '
+    if app and f"{app}:{task}" in tasks:
+        raise ValueError(f'jobs(task="{task}") would omit the jobs of this app; pass "{app}:{task}", or use '
                          "a separate Client for jobs outside the namespace")

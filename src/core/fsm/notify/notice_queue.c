@@ -26,6 +26,7 @@
 #define TRY_SOONER_MS (5LL * 60 * 1000)
 #define SUBJECT_KEY_BYTES_MAX (NOTIFIER_KEY_BYTES + NOTICE_SUBJECT_BYTES_MAX)
 #define OVERTAKEN_MAX 400 /* limits the work of finding a notice to overtake */
+#define PASSED_MAX 2000   /* limits the notices that are compared with one that takes its turn */
 #define ASIDE_MAX 5000    /* so many notices that step aside do not count toward that limit */
 
 static_assert(SUBJECT_KEY_BYTES_MAX <= RECORD_KEY_BYTES_MAX, "the store accepts the key");
@@ -275,9 +276,33 @@ int notices_choose_ahead(struct fsm *f, struct record_notifier *rec, uint64_t af
     return r != 0 ? r : offer_ahead(f, rec);
 }
 
-int notices_choose_turn(struct fsm *f, struct record_notifier *rec) {
-    const int r = notice_turns_choose(f, rec);
+/* Clears rec->ahead if that notice would pass an earlier change of one of its subjects. A schedule
+ * can have another holder than an earlier one with the same name. */
+static int keep_subjects_in_order(struct fsm *f, struct record_notifier *rec) {
+    char marks[2];
+    struct record_notice x;
+    bool blocked = false;
+    struct u64map seen;
+    int r = notices_read(f, rec, rec->ahead, &x);
 
+    if (r != 0 || x.schedule.len == 0 || !notice_is_state_change(&x))
+        return r;
+    u64map_init(&seen);
+    r = note_subjects(&seen, &x, &marks[0], &blocked);
+    for (uint64_t at = rec->first, n = 0; r == 0 && !blocked && at < rec->ahead && n < PASSED_MAX;
+         at += 1 + x.skip, n++)
+        if ((r = notices_read(f, rec, at, &x)) == 0)
+            r = note_subjects(&seen, &x, &marks[1], &blocked);
+    u64map_done(&seen);
+    rec->ahead = blocked ? 0 : rec->ahead;
+    return r;
+}
+
+int notices_choose_turn(struct fsm *f, struct record_notifier *rec) {
+    int r = notice_turns_choose(f, rec);
+
+    if (r == 0 && rec->ahead != 0)
+        r = keep_subjects_in_order(f, rec);
     return r != 0 ? r : offer_ahead(f, rec);
 }
 

@@ -4,8 +4,8 @@
  * each holder, and NoticeRecord.later links its notices in the order of the queue. After each
  * delivery from a backlog, the oldest notice of one smaller holder goes next, round-robin.
  *
- * The notices of one holder stay in order. All queued state changes of one subject have the same
- * holder, so they stay in order too. */
+ * The notices of one holder stay in order. The queued state changes of one subject normally have
+ * the same holder. If they do not, notices_choose_turn() keeps them in order. */
 #include "core/fsm/notify/notices_internal.h"
 
 #include "lib/holders/holders.h"

@@ -40,6 +40,7 @@ static int submit(struct slice in, struct arena *arena) {
     struct submit_item item = {0};
     struct require_reader require = {.s = "gpu in (a,b)"};
     struct require_term term;
+    struct slice packed;
     struct bytes *command = NULL;
     int rc = message_check(&chronos__v1__submit_job_request__descriptor, in, NULL);
 
@@ -53,6 +54,9 @@ static int submit(struct slice in, struct arena *arena) {
     rc = field_rules_check(&rules_submit_job_request, m, "", NULL);
     if (rc == 0)
         rc = validate_job(req->spec, arena, &item.spec_bytes, NULL);
+    if (rc == 0 && (rc = validate_and_pack_job(req->spec, arena, &packed, NULL)) == 0 &&
+        !packed.data)
+        rc = -ENOMEM;
     if (rc == 0)
         rc = validate_job_of_step(req->spec, arena, &item.spec_bytes, NULL);
     if (rc == 0)
