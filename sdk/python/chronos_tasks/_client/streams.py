@@ -17,7 +17,8 @@ from .calls import WAIT_MAX, Follow
 
 STREAMS_MAX = 64
 JOBS_PER_STREAM = 300  # Their ids fit in a URL of 8 KiB.
-GATHER_SECONDS = 0.05  # A stream is replaced this long after a job was added, so that other jobs can join it.
+# After a job was added, others can join it for this long for each job of the group, whose stream is then replaced.
+GATHER_SECONDS = 0.00015
 FAILURE_SECONDS = 0.5
 READ_SECONDS = 0.002  # After a failure, each job lengthens the delay by this much, which bounds the rate of reads.
 _MESSAGE = re.compile(rb"^id: (\d+)(?:\ndata: (.*))?$", re.MULTILINE)
@@ -79,7 +80,7 @@ class _Group:
     async def _outdated(self) -> None:
         await self._is_open.wait()
         await self._has_added.wait()
-        await asyncio.sleep(GATHER_SECONDS)
+        await asyncio.sleep(len(self.waiters) * GATHER_SECONDS)
 
     def _consume(self, body: bytearray) -> None:
         """Removes the complete messages from the body, and wakes the calls whose jobs have finished."""

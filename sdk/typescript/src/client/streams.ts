@@ -10,8 +10,8 @@ const STREAMS_MAX = 64;
 /** Their ids fit in a URL of 8 KiB. */
 const JOBS_PER_STREAM = 300;
 const STREAM_MS = 10_000;
-/** A stream is replaced this long after a job was added, so that other jobs can join it. */
-const GATHER_MS = 50;
+/** After a job was added, others can join it for this long for each job of the group, whose stream is then replaced. */
+const GATHER_MS = 0.15;
 const FAILURE_MS = 500;
 /** After a failure, each job lengthens the delay by this much, which bounds the rate of reads. */
 const READ_MS = 2;
@@ -74,7 +74,7 @@ class Group {
     const stream = { isOpen: false, rest: '' };
     let gathering: NodeJS.Timeout | undefined;
     const gather = (): void => {
-      if (stream.isOpen && this.#addedIndex < Infinity) gathering ??= setTimeout(end, GATHER_MS);
+      if (stream.isOpen && this.#addedIndex < Infinity) gathering ??= setTimeout(end, this.waiters.size * GATHER_MS);
     };
     const consume = (data: Buffer): void => {
       const messages = (stream.rest + data.toString('latin1')).split('\n\n');
