@@ -25,6 +25,7 @@ from tests.system.lib.cluster import BIN, FEATURE_LEVEL, Cluster, silent_address
 from tests.system.lib.fixture import Fixture
 from tests.system.lib.task_worker import post
 
+RESULT_BYTES, RESULT_LIMIT = (1 << 20, "1 MiB") if FEATURE_LEVEL >= 10 else (64 << 10, "64 KiB")
 PB = rpc.job_pb
 QUICK = {"times": 2, "delay_ms": 10}
 TRACE = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
@@ -266,9 +267,10 @@ def test_dependents(c, w):
         c.equal(f"the response {body!r} is passed on", json.loads(pair(body)[1].output_tail), {"up": expected})
     w.cluster.cli("secret", "set", "pin", stdin=b"12345678")
     signed = {"secret_headers": {"Pin": "pin"}}
-    for body, fields, why in ((large, {}, "exceeds 1 MiB"), (b'{"a": 1', {}, "not valid JSON at byte 7"),
-                              (b"[" + b"1," * 40000 + b"]", {}, "not valid JSON at byte 80001"),
-                              (b"[12345678" + b",1" * 40000 + b"]", signed, "secret"),
+    count = 40000 if FEATURE_LEVEL >= 10 else 30000  # These bodies are within the limit of a result.
+    for body, fields, why in ((large, {}, f"exceeds {RESULT_LIMIT}"), (b'{"a": 1', {}, "not valid JSON at byte 7"),
+                              (b"[" + b"1," * count + b"]", {}, f"not valid JSON at byte {2 * count + 1}"),
+                              (b"[12345678" + b",1" * count + b"]", signed, "secret"),
                               (b'"\xe4"', {}, "not UTF-8"), ("[1]".encode("utf-16"), {}, "not UTF-8"),
                               (gzip.compress(b"[1]", mtime=0), {}, "gzip"),
                               (b"[12345678]", signed, "secret"), (b'["12345678"]', signed, "secret")):
@@ -392,9 +394,9 @@ def test_limits(c, w):
         c.check("a response that ends within its headers fails", "before the end" in job.failure_message, job)
     job = w.run("/wide", (200, b"", {"X-Wide": "x" * 110_000}))
     c.check("so does one long header, with its limit", "exceeds 100 KiB" in job.failure_message, job)
-    largest = json.dumps("x" * ((1 << 20) - 2)).encode()
-    c.equal("a result has at most 1 MiB",
-            [len(w.run(f"/r{len(b)}", (200, b)).result) for b in (largest, largest + b" ")], [1 << 20, 0])
+    largest = json.dumps("x" * (RESULT_BYTES - 2)).encode()
+    c.equal(f"a result has at most {RESULT_LIMIT}",
+            [len(w.run(f"/r{len(b)}", (200, b)).result) for b in (largest, largest + b" ")], [RESULT_BYTES, 0])
 
 
 def test_tls(c, w):
