@@ -435,7 +435,9 @@ static void find_page(struct api_call *call, void *search) {
             api_fail_memory(call);
             return;
         }
-        if (i % CLOCK_EVERY == 0 && api_slice_is_over(call)) {
+        /* A search that skips queues yields early, or one iteration would give it two shares. */
+        if (i % CLOCK_EVERY == 0 &&
+            ((s->last[0] == '\0' && s->count < i / 2) || api_slice_is_over(call))) {
             (void) snprintf(s->last, sizeof(s->last), "%s", q->name);
             api_yield(call, s, find_page);
             return;
