@@ -177,14 +177,14 @@ def compare_graphile(options: argparse.Namespace) -> Iterator[Sample]:
     print(f"  {output_of(find_postgres(), '--version').strip()}", file=sys.stderr)
     targets = {3: 2.0, 1: None if DELAY.ms else 2.8}
     return compare_sizes("Produce and consume", GRAPHILE, targets, options, options.rounds, lambda system: (
-        functools.partial(system.measure, options, NODE_LOAD, 256, NODE_JOBS * options.seconds)))
+        functools.partial(system.measure, options, NODE_LOAD, "default", NODE_JOBS * options.seconds)))
 
 
 def compare_graphile_tls(options: argparse.Namespace) -> Iterator[Sample]:
     prepare_node()
     clusters = [chronos(options, nodes, tls=True) for nodes in (NODES, 1)]
     for theirs, *results in in_turns(options.rounds, [
-            functools.partial(system.measure, options, NODE_LOAD, 256, NODE_JOBS * options.seconds)
+            functools.partial(system.measure, options, NODE_LOAD, "default", NODE_JOBS * options.seconds)
             for system in (GRAPHILE, *clusters)]):
         for cluster, ours in zip(clusters, results):
             yield Sample(f"TLS and tokens, {cluster.title}", GRAPHILE.title, None, ours, theirs)

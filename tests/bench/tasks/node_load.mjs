@@ -4,7 +4,7 @@
 //     node_load.mjs SYSTEM ADDRESSES start|result                      prints {"p50_us": ...} for each block
 //
 // SYSTEM is chronos, bullmq or graphile. Each job adds two numbers, and must run exactly once. By default, an additional
-// quarter of the jobs runs first and is not measured.
+// quarter of the jobs runs first and is not measured. If CONCURRENCY is `default`, the Chronos worker has no options.
 //
 // The variable INPUT_FILE names a JSON array, whose elements are added to the inputs in turn. The output then includes the time
 // to encode and decode one of them.
@@ -119,7 +119,7 @@ async function bullmq(address, concurrency, mode) {
   const [host, port] = address.split(':');
   const options = { connection: { host, port: Number(port) } };
   const queue = new Queue('bench', options);
-  const worker = new Worker('bench', ({ data }) => add(data), { ...options, concurrency });
+  const worker = new Worker('bench', ({ data }) => add(data), { ...options, concurrency: concurrency ?? 4 });
   // Reading the events would only slow down a measurement of throughput.
   const events = mode === 'result' ? new QueueEvents('bench', options) : undefined;
   const completed = new Counter();
@@ -193,7 +193,7 @@ async function block(system, latency, jobs, pauseMs) {
 const [client, address, mode, jobs, warmUpJobs = jobs >> 2] = process.argv.slice(2);
 const [name, otherSdk] = client.split(/:(.*)/);
 const latency = latencies[mode];
-const system = await { chronos, bullmq, graphile }[name](address, latency ? 4 : Number(mode), mode);
+const system = await { chronos, bullmq, graphile }[name](address, latency || mode === 'default' ? undefined : Number(mode), mode);
 const print = (figures) => console.log(JSON.stringify(figures));
 if (latency) for await (const line of createInterface(process.stdin)) print(await block(system, latency, ...line.split(' ').map(Number)));
 else print(await throughput(system, Number(jobs), Number(warmUpJobs)));
