@@ -326,6 +326,37 @@ def optional_approvals(w: Load) -> None:
     w.wait_idle()
 
 
+@step(FINISHED, 10)
+def children_and_declared_options(w: Load) -> None:
+    """The second attempt receives the child of the first, and returns it. The child's retry includes its parent."""
+    parent, token = w.run("job", "submit", "--task", "plan"), w.machine.cluster.token
+    spec = {"shell": recorded(f"test -e {OUT}/repaired")}
+    with w.machine.task_worker("plan", task_options=[{"tasks": ["plan"], "max_attempts": 7}]) as tasks:
+        assignment = tasks.take()
+        tasks.submit_child(assignment, spec, token)
+        tasks.report([assignment], "RELEASED")
+        assignment = tasks.take()
+        child = tasks.submit_child(assignment, spec, token)
+        tasks.report([assignment], "COMPLETED", child_id=child)
+    w.wait(parent, rpc.FAILED)
+    (OUT / "repaired").touch()
+    w.run("job", "retry", child)
+    w.wait_idle()
+
+
+@step(FINISHED, 10)
+def restored_schedules_and_requested_ticks(w: Load) -> None:
+    w.run("schedule", "restore", "deleted")
+    w.run("schedule", "delete", "deleted")
+    w.run("schedule", "create", "annual", "--cron", "@yearly", "--queue", "history", "--", "true")
+    w.run("queue", "pause", "history")
+    w.run("schedule", "backfill", "annual", "--from", "2020-06-01", "--until", "2025-06-01")
+    w.run("schedule", "cancel-backfill", "annual")
+    w.run("queue", "resume", "history")
+    w.wait(w.submit(body="true\nfalse\necho not reached"), rpc.FAILED)
+    w.wait_idle()
+
+
 @step(UNFINISHED, 1)
 def attempts(w: Load) -> None:
     """Two attempts finish when the nodes are down, and two are killed with the worker."""
@@ -382,3 +413,15 @@ def open_approval(w: Load) -> None:
     steps = json.loads(w.run("workflow", "get", w.trigger("release"), "-o", "json"))["steps"]
     w.expect("an approval", steps[0]["job_id"], "COMPLETED")
     w.expect("a step after an approval", steps[1]["job_id"], "COMPLETED")
+
+
+@step(UNFINISHED, 10)
+def returned_child(w: Load) -> None:
+    parent = w.run("job", "submit", "--task", "plan")
+    with w.machine.task_worker("plan") as tasks:
+        assignment = tasks.take()
+        child = tasks.submit_child(assignment, {"queue": "waiting", "shell": recorded('echo 5 >"$CHRONOS_RESULT"')},
+                                   w.machine.cluster.token)
+        tasks.report([assignment], "COMPLETED", child_id=child)
+    w.expect("a returned child", child, "COMPLETED", starts=1)
+    w.expect("the parent of a returned child", parent, "COMPLETED", fields={"result": "5"})

@@ -53,8 +53,7 @@ NAMED_SCHEDULES = """source: billing
 schedules:
   - {name: invoices, cron: "@manual", job: {noop: true}}
 """
-LEVEL_8_SCHEDULES = """edition: 2
-source: level-8
+LEVEL_8_SCHEDULES = """source: level-8
 schedules:
   - name: release
     cron: "@manual"
@@ -158,7 +157,7 @@ class Writer:
         self.receiver = Receiver()
         self.provider = Provider()
         self.issuer = self.provider.url + "/ci"
-        self.flags = ["--edition", "2", "--notify.allow_addresses", "127.0.0.1", "--worker.http_allow", "127.0.0.1",
+        self.flags = ["--notify.allow_addresses", "127.0.0.1", "--worker.http_allow", "127.0.0.1",
                       "--oidc.ci_issuers", self.issuer, "--oidc.ca", certificates.path("ca.pem")]
 
     def run(self, *args: str, stdin: str = "") -> str:
@@ -187,7 +186,8 @@ class Writer:
                  "--issuer", self.issuer, "--audience", "chronos", "--claim", "sub=admins")
         claims = {"iss": self.issuer, "aud": "chronos", "sub": SUBJECT, "exp": int(time.time()) + 600}
         _, session = post(self.w.nodes[0].address, "sign-on/exchange", {"id_token": self.provider.keys[0].sign(claims)})
-        return [self.run("token", "create", "team", "--role", "operator", "--queue", "team-*"), session["token"]]
+        return [self.run("token", "create", "team", "--role", "operator", "--queue", "team-*", "--allow", "shell"),
+                session["token"]]
 
     def write_settings(self) -> None:
         self.run("secret", "set", "password", stdin="open sesame")
@@ -299,6 +299,31 @@ class Writer:
         self.run("queue", "pause", "frozen", "--until", "1h")
         return self.run("token", "create", "approver", "--role", "viewer", "--allow", "approve")
 
+    def write_children(self) -> None:
+        """Adds a task with declared options that has its child's large result, and one that waits for its child."""
+        with TaskWorker(self.w.nodes[0].address, ["plan", "part"], self.worker_token, slots=1, queues=["family"],
+                        task_options=[{"tasks": ["plan"], "max_attempts": 7}]) as worker:
+            def return_child(task: str) -> str:
+                parent = self.submit("parent", "--queue", "family", "--task", "plan")
+                assignment = worker.take()
+                child = worker.submit_child(assignment, {"task": {"name": task}, "queue": "family"}, self.w.token)
+                worker.report([assignment], "COMPLETED", child_id=child)
+                return parent
+
+            completed = return_child("part")
+            worker.finish("COMPLETED", result="x" * 100_000)
+            self.wait(completed, rpc.COMPLETED)
+            return_child("later")
+
+    def write_level_10_definitions(self, scoped_token: str) -> None:
+        """Adds a deleted schedule, a backfill whose ticks wait, and a script that has its author's scope."""
+        self.run("schedule", "create", "retired", "--cron", "@manual", "--", "true")
+        self.run("schedule", "delete", "retired")
+        self.run("schedule", "create", "history", "--cron", "@yearly", "--task", "later")
+        self.run("schedule", "backfill", "history", "--from", "2023-06-01", "--until", "2026-02-01")
+        self.w.must("schedule", "create", "team-script", "--cron", "@manual", "--queue", "team-a",
+                    "--shell", "true\ntrue", env={"CHRONOS_TOKEN": scoped_token})
+
     def write_late_report(self) -> None:
         """Adds a job whose result was delayed, and a run that omits its worker, which is drained afterwards."""
         with self.session(worker_id="slow", abilities="edition:2") as exchange:
@@ -352,7 +377,7 @@ class Writer:
         self.run("schedule", "apply", "-f", "-", "--source", "team", stdin=SCHEDULES)
         self.run("schedule", "apply", "-f", "-", stdin=NAMED_SCHEDULES)
         self.run("schedule", "update", "payroll", "--description", "edited")
-        self.run("schedule", "trigger", "payroll", "--param", "LEVEL=7")
+        self.run("schedule", "trigger", "payroll", "--param", "LEVEL=7", "--run-dependents")
         self.wait(self.run("schedule", "trigger", "export", "--param", "DAY=b"), rpc.FAILED)
         self.wait(self.run("schedule", "trigger", "guarded"), rpc.CANCELLED)
         self.run("schedule", "trigger", "hosts")
@@ -422,7 +447,7 @@ class Writer:
     def routes(self) -> Iterator[str]:
         yield from ("login-rules", "secrets", "notifiers", "calendars/holidays", "queues/imports", "runs",
                     "calendars/team-days", "queues/tenants", "queues/billing", "queues/frozen", "hosts", "approvals",
-                    "audit?name=admin&page_size=1000")
+                    "deleted-schedules", "audit?name=admin&page_size=1000")
         for job in self.w.nodes[0].client.list():
             if not job.spec.name.startswith("filler"):
                 yield f"jobs/{job.id}"
@@ -447,6 +472,8 @@ class Writer:
         work_token, unrepeatable = self.write_level_7_jobs()
         self.write_checkpoints()
         approve_token = self.write_level_8_waiting()
+        self.write_children()
+        self.write_level_10_definitions(tokens[0])
         self.write_workers()
         self.write_unfinished()
         return {"superseded": superseded, "keyed": submit_keyed(self.w), "worker_token": self.worker_token,

@@ -90,6 +90,15 @@ class TaskWorker:
         self.poll(reports=[{"attempt": a["attempt"], "outcome": f"ATTEMPT_OUTCOME_{outcome}", "started": True,
                             **fields} for a in assignments])
 
+    def submit_child(self, assignment: dict[str, Any], spec: dict[str, Any], token: str) -> str:
+        """Submits a job as the handler of the assignment would, and returns its id."""
+        attempt = assignment["attempt"]
+        parent = {"job_id": attempt["job_id"], "fencing_token": attempt["fencing_token"], "key": "first"}
+        status, response = post(self.address, "jobs", {"spec": spec, "parent": parent}, token)
+        if status >= 300:
+            raise checks.Abort(f"submit: {response}")
+        return str(response["job_id"])
+
     def finish(self, outcome, **fields):
         """Takes one assignment, reports it and returns it."""
         assignment = self.take()
