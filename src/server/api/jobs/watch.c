@@ -152,6 +152,14 @@ static int pick(struct api_watch *w, const struct replica_event *events, size_t 
 
 static void pump_all(struct api_scan *scan);
 
+/* Lets pump_all() run as a long call. A request or a response that pumped a backlog itself would
+ * give it two shares of one loop iteration. */
+static void pump_later(struct api *a) {
+    a->watch_scan.slice = pump_all;
+    if (!a->watch_scan.queued)
+        scan_queue(a, &a->watch_scan);
+}
+
 /* Sends everything new, as far as the queue takes it. If the time slice is over first, returns
  * false; pump_all() then continues in a later loop iteration. */
 static bool pump(struct api_watch *w) {
@@ -182,9 +190,7 @@ static bool pump(struct api_watch *w) {
         if (count == 0)
             break;
         if (share_slice_is_over(a->o.shares)) {
-            a->watch_scan.slice = pump_all;
-            if (!a->watch_scan.queued)
-                scan_queue(a, &a->watch_scan);
+            pump_later(a);
             return false;
         }
     }
@@ -224,8 +230,7 @@ static void watch_on_writable(struct api_call *call) {
     if (!w || w->state != WATCH_BLOCKED)
         return;
     watch_set_state(w, WATCH_OPEN);
-    if (!w->api->watch_scan.queued)
-        (void) pump(w);
+    pump_later(w->api);
 }
 
 /* ---- the call -------------------------------------------------------------------------------- */
@@ -239,7 +244,8 @@ static void open_at(struct api_watch *w, uint64_t cursor) {
     }
     send_message(w,
                  slice_of(NULL, 0)); /* tells the client where it stands before anything happens */
-    (void) pump(w);
+    if (cursor < replica_applied(w->api->replica))
+        pump_later(w->api);
 }
 
 static void on_barrier(void *arg, enum replica_status status, uint64_t index) {
