@@ -500,7 +500,7 @@ int process_attempt_start(struct attempt *base, struct mono contact) {
                                .cgroup = l->cgroup,
                                .limits = l->limits,
                                .no_new_privileges = o->no_new_privileges,
-                               .shares_files = l->as.name != NULL,
+                               .shares_files = l->as.name && !l->as.lacks_account,
                                .other_user = l->as.changes,
                                .user = l->as.ids,
                                .pam_user = l->pam ? l->as.name : "",

@@ -240,7 +240,7 @@ def test_deleted_schedule(c: checks.Checks, w: Runs) -> None:
             [(x["type"], x["job_id"], x["job_name"]) for x in w.news() if "output" not in x],
             [("job.broken", early, "gone"), ("job.broken", late, "gone")])
 
-    w.must("notify", "rule", "--queue", "loud", "--to", "ops", "--when", "output")
+    w.must("notify", "rule", "--queue", "loud", "--when", "output")
     job = w.shell("until test -e removed; do sleep 0.05; done; echo private") | {"queue": "loud"}
     w.define("loud", job=job)
     w.define("quiet", job=job, notify_output_to=["none"])

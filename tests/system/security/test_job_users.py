@@ -78,6 +78,8 @@ def test_jobs(c: checks.Checks) -> None:
     c.equal("a job may request a user", w.command(chooser, "a.x", "--user", "root", *ID), "0")
     c.equal("a job that starts as under cron needs no account", w.command(w.a, "a.x", "--like-cron", *ID), a)
     home = w.command(w.a, "a.x", "--shell", "echo kept > ~/file; echo $HOME")
+    c.equal("its files are private in any directory, unlike those of an account",
+            [w.command(t, "a.x", "--shell", "umask") for t in (w.a, w.admin)], ["0077", "0022"])
     c.equal("the home directory is permanent", w.command(w.a, "a.x", "--shell", "cat ~/file"), "kept")
 
     w.must("secret", "set", "key", "-q", "a.*", stdin="value-of-team-a")

@@ -345,6 +345,77 @@ def test_foreign_alarms(c: checks.Checks, w: Billing) -> None:
                 ["notify" in alarms(token) for token in (w.shop, w.operator, named[0])], expected)
 
 
+def test_same_names(c: checks.Checks, w: Billing) -> None:
+    """Both teams choose the same names, and an admin acts for one of them."""
+    def version() -> str:
+        return next(s["version"] for s in w.read("secret", "list")["secrets"] if s["name"] == "api-key")
+
+    w.must("secret", "set", "api-key", "-q", "billing.*", stdin="of-billing", token=w.operator)
+    before = version()
+    for options in ("-q", "shop.*"), (), ("-q", "*"):
+        w.rejects(c, "already exists for the queues billing.*", "secret", "set", "api-key", *options, stdin="other")
+    code, _, err = w.attempt("secret", "set", "api-key", "-q", "shop.*", stdin="other", token=w.shop)
+    c.check("the other team learns only that the name is taken",
+            code == 1 and "choose another name" in err and "billing" not in err, err)
+    c.equal("the secret is unchanged", version(), before)
+    w.must("secret", "set", "api-key", stdin="rotated by the team", token=w.operator)
+    w.must("secret", "set", "api-key", "-q", "billing.*", stdin="rotated by an admin")
+    w.must("secret", "set", "api-key", stdin="rotated again")
+    w.rejects(c, "already exists", "secret", "set", "api-key", "-q", "shop.*", stdin="other")
+    w.must("secret", "set", "api-key", "-q", "shop.*", "--keep-value")
+    w.must("secret", "delete", "api-key", token=w.shop)
+
+    def files(**queues: str) -> str:
+        return json.dumps({"source": "main", "schedules": [
+            {"name": name, "cron": "@manual", "job": {"queue": queue, "command": [name]}}
+            for name, queue in queues.items()]})
+
+    def names() -> set[str]:
+        return {line.split()[0] for line in w.must("schedule", "list").splitlines()} & {"pay", "dun", "sell"}
+
+    apply = ("schedule", "apply", "-", "--prune")
+    w.must(*apply, stdin=files(pay="billing.eu", dun="billing.us"), token=w.operator)
+    w.must(*apply, stdin=files(sell="shop.eu"), token=w.shop)
+    w.rejects(c, "all teams share the names", "schedule", "create", "pay", "-c", "@manual", "-q", "shop.eu", "--",
+              "true", token=w.shop)
+    w.rejects(c, "shop has deployed it for the queue shop.eu", *apply, stdin=files(pay="billing.eu"))
+    c.equal("an admin's prune for one team deletes nothing of the other", names(), {"pay", "dun", "sell"})
+    w.must(*apply, stdin=files(pay="billing.eu", sell="shop.eu"))
+    c.equal("it can empty a queue of a deployed team", names(), {"pay", "sell"})
+    w.must(*apply, "--prune-whole-source", stdin=files(pay="billing.eu"))
+    w.must(*apply, stdin=files(pay="billing.eu", sell="shop.eu"))
+    w.must(*apply, stdin=files(pay="billing.eu"))
+    c.equal("and can delete the last schedule that it has deployed for a team", names(), {"pay"})
+
+
+def test_notifier_of_a_team(c: checks.Checks, w: Billing) -> None:
+    mixed = "the notifier cards of the queues billing.cards* would also receive"
+    cards, pager = (("notify", "create", name, "--webhook", f"{w.receiver.url}/{name}") for name in ("cards", "pager"))
+    rule = ("notify", "rule", "--queue", "billing.cards*")
+    w.must(*cards)
+    for option in "--to", "--output-to":
+        w.rejects(c, mixed, *rule, option, "cards")
+    w.rejects(c, "this notifier and cards would both receive the jobs of all teams", *pager)
+    w.must(*pager, "--only-named")
+    w.must("notify", "rule", "--to", "pager")
+    w.must(*rule, "--to", "cards")
+    w.rejects(c, mixed, "notify", "rule", "--to", "inherit")
+    foreign, own = (w.must("job", "submit", "-q", queue, "--require", "absent", "--queue-timeout", "1ms", "--", "true")
+                    for queue in ("shop.cards", "billing.cards"))
+    w.notice("pager", "job.broken", foreign)
+    w.notice("cards", "job.broken", own)
+    c.equal("the team's notifier receives no job of another queue",
+            [r.body for r in w.receiver.of("/cards") if json.loads(r.body)["data"].get("job_id") == foreign], [])
+
+    w.must("notify", "create", "last", "--webhook", f"{w.receiver.url}/last", "--only-named")
+    w.must("notify", "rule", "--to", "last")
+    for name in "pager", "cards":
+        w.must("notify", "delete", name)
+    w.must("notify", "rule", "--to", "inherit")
+    w.rejects(c, mixed, *cards)
+    w.must(*cards, "--only-named")
+
+
 def test_drained_worker(c: checks.Checks, w: Billing) -> None:
     for name in "first", "second":
         w.cluster.start_worker(name, "--token-file", str(w.dir / "token"), "--queues", "billing.hosts")
@@ -359,5 +430,6 @@ if __name__ == "__main__":
     checks.run(*checks.bind(world, test_jobs, test_nothing_wider, test_schedules, test_apply, test_calendars,
                             test_calendar_alarms, test_skipped_schedule_alarm, test_pause_alarm, test_every_error,
                             test_notify_warning, test_notifications, test_moved_schedule, test_prepared_runs,
-                            test_foreign_alarms, test_lost_ticks, test_drained_worker),
+                            test_foreign_alarms, test_lost_ticks, test_drained_worker, test_same_names,
+                            test_notifier_of_a_team),
                on_failure=world.cluster.print_logs)

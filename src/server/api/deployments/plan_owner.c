@@ -9,6 +9,7 @@
 #include "lib/schedule/spec_diff.h"
 #include "server/api/access/access.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 #include <xxhash.h>
@@ -26,6 +27,9 @@ enum fact {
     DEFINED_FILE,  /* source, or a program: the same */
     DEFINED_BASES, /* NAME:BASE: the different sources with this base name among them */
     PREVIOUS,      /* NAME: schedules that are taken from this other source */
+    DEFINED_QUEUE, /* of note_team(): the defined existing schedules in this queue */
+    DEFINED_TEAM,  /* the same, in the queues of this team */
+    DEFINED_BY,    /* the same, which this caller has last changed */
 };
 
 #define FACT_KEY_BYTES (2 * SCHEMA_SCHEDULE_SPEC_SOURCE_BYTES_MAX + 3)
@@ -34,8 +38,8 @@ enum fact {
 static struct slice fact_key(const struct plan *p, enum fact kind, const char *text,
                              char out[FACT_KEY_BYTES]) {
     const bool has_base = kind == PASSED || kind == DEFINED_BASES;
-    const bool is_whole =
-        kind == UNREAD || kind == DEFINED_FILE || p->deployment->kind == OWNER_KIND(APP);
+    const bool is_whole = kind == UNREAD || kind == DEFINED_FILE || kind >= DEFINED_QUEUE ||
+                          p->deployment->kind == OWNER_KIND(APP);
 
     (void) snprintf(out, FACT_KEY_BYTES, "%c%.*s:%s", kind,
                     (int) (is_whole ? strlen(text) : schedule_source_name_length(text)), text,
@@ -62,6 +66,21 @@ static bool note(struct plan *p, enum fact kind, const char *text) {
             return false;
     }
     return ++*count == 1;
+}
+
+/* Returns the key of the team whose scope has the queue of @stored. */
+static const char *team_of(struct plan *p, const struct plan_stored *stored) {
+    return plan_text(
+        p, "%" PRIx64,
+        fsm_queue_holder(replica_fsm(p->api->replica), slice_of_text(stored->rec->queue)));
+}
+
+/* Notes that the deployment defines @stored. Finding a team reads all tokens, so it is done once
+ * for each queue. */
+static void note_team(struct plan *p, const struct plan_stored *stored) {
+    (void) note(p, DEFINED_BY, stored->rec->updated_by);
+    if (note(p, DEFINED_QUEUE, stored->rec->queue))
+        (void) note(p, DEFINED_TEAM, team_of(p, stored));
 }
 
 /* Returns the source of the schedules of @path, if it is a single file. */
@@ -232,6 +251,7 @@ static enum plan_claim claim_for_file(struct plan *p, struct plan_entry *e,
 enum plan_claim plan_owner_claim(struct plan *p, struct plan_entry *e,
                                  const Chronos__V1__ScheduleSpec *spec,
                                  const struct plan_stored *stored) {
+    note_team(p, stored);
     if (p->deployment->kind == OWNER_KIND(FILE))
         return claim_for_file(p, e, spec, stored);
     return p->deployment->kind == OWNER_KIND(APP) ? claim_for_app(p, e, spec, stored)
@@ -450,6 +470,16 @@ static void check_deletion(struct plan *p, struct plan_entry *e, const struct pl
                                                  &(struct errtext){0})));
 }
 
+/* Returns true if another caller has deployed @stored, and this deployment defines no existing
+ * schedule of that caller or of its team. Teams do not see each other, so they can choose the same
+ * source or app. */
+static bool is_of_other_team(struct plan *p, const struct plan_stored *stored) {
+    return strcmp(stored->rec->updated_by, api_caller(p->outer.call).name) != 0 &&
+           fact(p, DEFINED_BY, stored->rec->updated_by) == 0 &&
+           fact(p, DEFINED_QUEUE, stored->rec->queue) == 0 &&
+           fact(p, DEFINED_TEAM, team_of(p, stored)) == 0;
+}
+
 static struct plan_entry *prune(struct plan *p, const struct plan_stored *stored) {
     struct plan_entry *e = add_stored(p, stored, PLAN_ACTION(DELETE));
     const Chronos__V1__OwnerKind kind = p->deployment->kind;
@@ -469,6 +499,14 @@ static struct plan_entry *prune(struct plan *p, const struct plan_stored *stored
         plan_risk(p, e, PLAN_RISK(WHOLE_SOURCE), stored, "");
     else if (kind == OWNER_KIND(FILE) && omits_file(p, e->step.source))
         plan_risk(p, e, PLAN_RISK(WHOLE_FILE), stored, "");
+    else if (kind != OWNER_KIND(IMPORT) && !p->deployment->prune_whole_source &&
+             is_of_other_team(p, stored))
+        plan_reject(
+            p, e, RPC_INVALID_ARGUMENT,
+            "would be deleted, but %s has deployed it for the queue %s, whose team has no "
+            "other stored schedule in this deployment; if two teams use one source or app name, "
+            "deploy with a team's token; otherwise add %s",
+            stored->rec->updated_by, stored->rec->queue, plan_option(p, "prune_whole_source"));
     return e;
 }
 

@@ -99,9 +99,12 @@ static int fail_result(struct api_call *call, const struct fsm_result *res, cons
         api_fail_missing(call, field, "schedule", NULL);
         return 1;
     case FSM_NAME_TAKEN:
-        api_fail(call, RPC_ALREADY_EXISTS,
-                 "%s: a schedule with this name already exists; update it or choose another name",
-                 field);
+        api_fail(call, RPC_ALREADY_EXISTS, "%s: a schedule with this name already exists; %s",
+                 field,
+                 access_is_scoped(access_token(call))
+                     ? "all teams share the names of schedules, so choose another name, or update "
+                       "it if it is yours"
+                     : "update it or choose another name");
         return 1;
     case FSM_KEY_CONFLICT:
         api_fail(call, RPC_ALREADY_EXISTS,

@@ -227,9 +227,14 @@ static void propose(struct api_call *call, Chronos__Internal__V1__SetSecret *bod
     const struct fsm_token *t = access_token(call);
     bool gets_default = !old && !body->remove && !body->queues[0] && condition.version == 0;
 
-    if (!covers(call, body->name, old ? old->queues : "", "") ||
+    if (!covers(call, body->name, old ? old->queues : "",
+                body->remove ? ""
+                             : ", which already exists; all teams share the names of secrets, so "
+                               "choose another name") ||
         !covers(call, body->name, gets_default ? SCHEMA_JOB_SPEC_QUEUE_DEFAULT : body->queues,
-                gets_default ? "; a new secret without queues belongs to the queue default" : "") ||
+                gets_default
+                    ? "; a new secret belongs to the queue default, unless you name its queues"
+                    : "") ||
         !secret_check_change(call, body->name, value) ||
         !keep(call, body->name, strlen(body->name) + 1))
         return;
@@ -257,6 +262,40 @@ static void on_set(struct api_call *call, const struct replica_proposed *res) {
     api_answer(call, &resp.base);
 }
 
+/* Returns true if a token with a scope has last changed @s. */
+static bool is_of_team(const struct fsm *f, const struct fsm_secret *s) {
+    for (const struct fsm_token *t = fsm_token_first(f); t; t = t->next)
+        if (access_is_scoped(t) && strcmp(t->name, s->updated_by) == 0)
+            return true;
+    return false;
+}
+
+/* Returns false, and fails the call, if @req may be meant to create a secret, but would replace the
+ * value of another one with that name. No call can read the old value, so it would be lost. */
+static bool means_stored(struct api_call *call, const Chronos__V1__SetSecretRequest *req) {
+    const struct fsm_secret *old = fsm_secret_find(fsm_of(call), slice_of_text(req->name));
+    const struct fsm_token *t = access_token(call);
+    bool is_foreign;
+
+    /* propose() rejects the name without revealing the queues of another team. */
+    if (!old || req->version != 0 || req->create_only ||
+        (access_is_scoped(t) && (!t->queues[0] || !patterns_within(old->queues, t->queues))))
+        return true;
+    /* The default and "*" do not show that a caller without a scope knows of the team's secret. */
+    is_foreign = !access_is_scoped(t) && is_of_team(fsm_of(call), old) &&
+                 !patterns_have(old->queues, slice_of_text(SCHEMA_JOB_SPEC_QUEUE_DEFAULT));
+    if (!is_foreign && req->n_queues == 0)
+        return true;
+    for (size_t i = 0; i < req->n_queues; i++)
+        if (patterns_overlap(slice_of_text(old->queues), slice_of_text(req->queues[i])) &&
+            !(is_foreign && strcmp(req->queues[i], "*") == 0))
+            return true;
+    return api_fail(call, RPC_FAILED_PRECONDITION,
+                    "queues: the secret %s already exists for the queues %s, and %s has set it; "
+                    "choose another name, or name those queues to replace its value",
+                    old->name, old->queues, old->updated_by);
+}
+
 static void set(struct api_call *call, void *request) {
     const Chronos__V1__SetSecretRequest *req = request;
     Chronos__Internal__V1__SetSecret body = CHRONOS__INTERNAL__V1__SET_SECRET__INIT;
@@ -273,6 +312,8 @@ static void set(struct api_call *call, void *request) {
         secret_key_fail(call, r, &why);
         return;
     }
+    if (value.len > 0 && !means_stored(call, req))
+        return;
     for (size_t i = 0; i < req->n_queues; i++) {
         if (!words_have(queues, ' ', req->queues[i], strlen(req->queues[i])))
             len += (size_t) snprintf(queues + len, sizeof(queues) - len, "%s%s", len ? " " : "",
