@@ -13,7 +13,9 @@ import re
 import shutil
 import signal
 import sys
+from unittest import mock
 
+from tests.released.expected import ROOT, upgrade_steps
 from tests.system.lib import checks, cron_host, processes, rpc
 from tests.system.lib.checks import wait_for
 from tests.system.lib.cluster import BIN as NEW, FEATURE_LEVEL, Cluster, cli
@@ -174,16 +176,47 @@ def check_ledger(c, w):
     print(LEDGER.read_text("ascii"), end="")
 
 
+def settings_of(program):
+    return set(re.findall(r"--([a-z]+\.[a-z_.]+[a-z])\b", cli("server", "--help", program=program)[1]))
+
+
 def check_newer_settings(c, w):
     """The status must name exactly the settings that the old program lacks."""
-    old, new = (set(re.findall(r"--([a-z]+\.[a-z_.]+[a-z])\b", cli("server", "--help", program=p)[1]))
-                for p in (OLD, NEW))
+    old, new = settings_of(OLD), settings_of(NEW)
     path = f"{w.cluster.directory}/all.yaml"
     cluster = Cluster(1, ["--config", path], start=False, workers=False)
     argv = [word for word in cluster.nodes[0].argv() if word not in ("--config", path)]
     write(path, processes.run([*argv, "--print-config"])[1])
     cluster.start()
     c.equal("the status lists the settings", set(cluster.nodes[0].status().nodes[0].newer_settings.split()), new - old)
+
+
+def check_new_variables(c, _):
+    """Each new setting in the upgrade steps has a variable, which the new program reads and the old one ignores."""
+    steps = upgrade_steps((ROOT / "CHANGELOG.md").read_text("utf-8"))
+    variables = dict(re.findall(r"\| `([a-z_.]+)` \| `(CHRONOS_\w+)` \|", steps))
+    named = {name for name in settings_of(NEW) - settings_of(OLD) if f"`{name}" in steps}
+    c.equal("the changelog has the variables", set(variables), named)
+    cluster = Cluster(1, start=False, workers=False)
+    node = cluster.nodes[0]
+    commands = {"SERVER": node.argv()[1:],
+                "WORKER": ["worker", "--node", node.address, "--data-dir", f"{cluster.directory}/unused"]}
+    invalid = {variable: "no-such-value" for variable in variables.values()}
+    for variable, value in invalid.items():
+        with mock.patch.dict(os.environ, {variable: value}):
+            code, _, err = cli(*commands[variable.split("_")[1]])
+        c.check(f"the new program reads {variable}", code == 2 and value in err, err)
+    node.program = OLD
+    with mock.patch.dict(os.environ, invalid):
+        cluster.start()
+        with open(f"{cluster.directory}/old.log", "ab") as log:
+            worker = processes.start([OLD, *commands["WORKER"]], stdout=log, stderr=log)
+    job = node.client.submit(rpc.shell("true")).job_id
+    c.check("the old node and the old worker run a job",
+            checks.poll_for(lambda: node.client.get(job).state == rpc.COMPLETED, 30))
+    worker.terminate()
+    worker.wait()
+    cluster.stop()
 
 
 def check_editions(c, _):
@@ -267,6 +300,6 @@ if __name__ == "__main__":
         for stage in start, go_and_return, check_ledger:
             stage(c, world)
 
-    checks.run(trip, *checks.bind(world, check_newer_settings, check_editions, check_new_cluster,
-                                  check_old_cluster, check_surviving_worker),
+    checks.run(trip, *checks.bind(world, check_newer_settings, check_new_variables, check_editions,
+                                  check_new_cluster, check_old_cluster, check_surviving_worker),
                on_failure=world.print_logs)
