@@ -28,6 +28,10 @@ if os.environ.get("APP_KEY_PREFIX"):
     app.conf.broker_transport_options["global_keyprefix"] = "shop"
 if os.environ.get("APP_MESSAGE_TTL"):
     app.conf.task_queues = [Queue("plain"), Queue("brief", message_ttl=60)]
+if os.environ.get("APP_DEFAULT_PRIORITY"):
+    app.conf.task_default_priority = 5
+if os.environ.get("APP_BEAT_PRIORITY"):
+    app.conf.beat_schedule["often"]["options"] = {"priority": 5}
 if os.environ.get("APP_DISABLE_PREFETCH"):
     app.conf.worker_disable_prefetch = True
 if CONTROL_EXCHANGE := os.environ.get("APP_CONTROL_EXCHANGE"):

@@ -52,7 +52,7 @@ def new_world():
     os.environ["CHRONOS_TLS_CA"] = f"{secrets}/ca.crt"
     for node in cluster.nodes:
         start_node(node)
-    w = World(cluster, f"{PATIENT}&lost_after=cluster", "https")
+    w = World(cluster, f"{PATIENT}&lost_after=cluster&first_priority=highest", "https")
     checks.wait_for(lambda: not w.call("GetClusterStatus")["feature_level_pending"], SECONDS, 0.2)
     w.env["APP_BROKER"] = w.url(cluster.must("token", "create", "celery", "--role", "submitter", "--kind", "task",
                                              "--allow", "work").strip())

@@ -30,6 +30,7 @@ Redis = importlib.import_module("celery_generated.brokers").Redis
 transport = importlib.import_module("chronos_tasks.celery")
 DRAIN, MOVE = manual.blocks(manual.section("docs/guide/celery.md", "Moving the tasks"), "sh")[:2]
 RESUME, = manual.blocks(manual.section("docs/guide/celery.md", "Going back"), "sh")
+ORDER = "first_priority=lowest"
 DISTANT = datetime.datetime.now(datetime.timezone.utc) + datetime.timedelta(days=400)
 
 
@@ -42,7 +43,7 @@ class Brokers:
         self.server = Redis(self.directory, free_base_port(1))
         self.redis, self.chronos = (
             celery.Celery(broker=url, backend=f"{self.server.url}/1", set_as_current=False)
-            for url in (self.server.url, f"{PREFIX}http://{self.cluster.addresses}?{PATIENT}"))
+            for url in (self.server.url, f"{PREFIX}http://{self.cluster.addresses}?{PATIENT}&{ORDER}"))
         self.client = sdk.Client(f"http://{self.cluster.addresses}", timeout=SECONDS)
         self.broker = self.chronos.connection_for_write().transport.broker
         (programs := self.directory / "bin").mkdir()
@@ -370,6 +371,17 @@ def test_transport_options(c, b):
         c.check("with the right options, no others are advised", "--redis-options" not in error, error)
 
 
+def test_order_of_priorities(c, b):
+    b.reset()
+    app = celery.Celery(broker=f"{b.server.url}/4", set_as_current=False)
+    note(app, "x", priority=5).delay()
+    undecided = celery.Celery(broker=b.chronos.conf.broker_url.removesuffix(f"&{ORDER}"), set_as_current=False)
+    error = move(app, app, undecided, ["celery"])
+    c.check("a task with a priority stays in Redis unless the URL states the order",
+            ORDER in str(error) and not b.unfinished(), error)
+    c.equal("with the advised option, it moves", move(app, app, b.chronos, ["celery"]), 1)
+
+
 def test_options_of_new_workers(c, b):
     b.reset()
     workers = [b.start("new", b.redis, queue) for queue in ("celery", "bulk")]
@@ -579,7 +591,7 @@ if __name__ == "__main__":
     checks.run(*checks.bind(brokers, test_leaving_redis, test_returning_to_redis, test_going_back,
                             test_revocations_outlast_workers, test_options_of_new_workers, test_pauses,
                             test_running_task, test_redis_acl, test_interrupted_move,
-                            test_omitted_queues, test_transport_options, test_redis_password, test_destination,
-                            test_huge_chord, test_source, test_interrupted_source, test_revoking_many,
-                            test_tasks_that_stay, test_scoped_token),
+                            test_omitted_queues, test_transport_options, test_order_of_priorities, test_redis_password,
+                            test_destination, test_huge_chord, test_source, test_interrupted_source,
+                            test_revoking_many, test_tasks_that_stay, test_scoped_token),
                on_failure=brokers.print_logs)

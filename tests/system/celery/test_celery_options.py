@@ -63,6 +63,17 @@ def test_url(c, w):
             isinstance(error, ImproperlyConfigured) and "set result_backend to" in str(error), error)
 
 
+def test_alias(c, w):
+    """Kombu 5.7 rejects the name of a class in a URL."""
+    url = w.url().replace(PREFIX, "chronos+")
+    app, exchange = celery.Celery(broker=url, set_as_current=False), kombu.Exchange("aliased")
+    app.conf.task_queues = [kombu.Queue(name, exchange, "key") for name in ("first", "second")]
+    c.equal("a URL with the alias finds its application's queues",
+            sorted(job.queue for job in w.jobs(app.send_task("add", exchange=exchange, routing_key="key"))),
+            ["first", "second"])
+    c.equal("a connection reports that URL", app.connection_for_write().as_uri(include_password=True), url)
+
+
 def test_transport_options(c, w):
     def send(url_options="", **options):
         app = app_with(w, f"{PATIENT}&{url_options}", broker_transport_options=options)
@@ -108,6 +119,27 @@ def test_queue_arguments(c, w):
                 and not count, error)
     c.equal("it accepts the arguments that do not change delivery",
             send(max_priority=10, queue_arguments={"x-queue-type": "quorum", "x-queue-mode": "lazy"}), (None, 1))
+
+
+def test_priorities(c, w):
+    error = raised(lambda: w.app.send_task("add", queue="undecided", priority=5))
+    c.check("a priority is rejected unless the URL states the order", isinstance(error, sdk.ChronosError)
+            and "first_priority=lowest" in str(error) and not list(w.client.jobs(queue="undecided")), error)
+    c.equal("priority 0 needs no order", raised(lambda: w.app.send_task("add", queue="undecided", priority=0)), None)
+    for variable in "APP_DEFAULT_PRIORITY", "APP_BEAT_PRIORITY":
+        w.start(variable, "-P", "solo", "-Q", "plain", **{variable: "1"}).wait(SECONDS)
+        c.check(f"a worker with {variable} exits with the remedy", "first_priority=lowest" in w.log(variable),
+                w.log(variable))
+    senders = {order: app_with(w, f"{PATIENT}&first_priority={order}") for order in ("lowest", "highest")}
+    for order, expected in ("lowest", [0, 5, 9]), ("highest", [9, 5, 0]):
+        results = {priority: senders[order].send_task("add", (1, 1), queue=order, priority=priority)
+                   for priority in (5, 0, 9)}
+        worker = w.start(order, "-P", "solo", "-c", "1", "-Q", order, "--prefetch-multiplier", "1", "--without-mingle")
+        c.equal(f"first_priority={order} selects the order",
+                sorted(results, key=lambda priority: w.job(results[priority]).raw["started_at_ms"]), expected)
+        retried = w.app.AsyncResult(senders[order].send_task("flaky", queue=order, priority=5).id)
+        c.equal("a worker without the option retries a task that has a priority", value(retried), 2)
+        stop(worker)
 
 
 def test_keep(c, w):
@@ -661,6 +693,6 @@ if __name__ == "__main__":
                             test_ambiguous_topics, test_subscriber, test_growing_pool, test_gevent_start,
                             test_large_application, test_blocked_loop, test_prefetch_of_large_application,
                             test_disabled_prefetch, test_patched_resolver, test_stamps, test_queue_order,
-                            test_transport_options, test_queue_arguments),
+                            test_transport_options, test_queue_arguments, test_priorities, test_alias),
                test_outage, test_sends_of_beat, test_sends_of_tasks, test_interrupted_chord, test_failed_host,
                test_use_ssl, test_stopped_pool, test_overtaken_retry, on_failure=world.print_logs)

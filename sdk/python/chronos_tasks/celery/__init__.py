@@ -21,7 +21,7 @@ from celery._state import _get_active_apps, get_current_app, get_current_worker_
 from celery.exceptions import ImproperlyConfigured
 from celery.worker.consumer import Mingle
 from kombu.common import maybe_declare
-from kombu.transport import virtual
+from kombu.transport import TRANSPORT_ALIASES, virtual
 from kombu.transport.base import to_rabbitmq_queue_arguments
 
 from .._client.calls import _new_key
@@ -29,13 +29,14 @@ from .._common.errors import ChronosError
 from . import (_backlog, _bindings, _control, _deferred, _events, _migration, _options, _outage, _routing, _settings,
                _worker)
 from ._bindings import Binding
-from ._broker import (ERROR_PROPERTY, TOKEN, URL_PREFIX, Broker, Disconnected, Message, broker_of, control_queue_of,
-                      describe, safe_name, task_spec)
+from ._broker import (ERROR_PROPERTY, TOKEN, URL_PREFIX, Broker, Disconnected, Message, broker_of, check_priority,
+                      control_queue_of, describe, safe_name, task_spec)
 from ._move import move_tasks
 from ._session import Inbox
 
 __all__ = ["Transport", "move_tasks"]
 KEYS = "chronos_keys"  # This property holds the idempotency keys and the start of a send that Kombu may repeat.
+PREFIX = re.compile(r"^[\w.:]+\+")  # This part of a URL names the transport.
 ANY_TOKEN = re.compile(r"chr_[\w-]{20,}")
 
 
@@ -144,6 +145,8 @@ class Channel(virtual.Channel):
                 raise ImproperlyConfigured("Chronos carries only tasks, and only with task_protocol 2")
             if "delivery_tag" in properties and _migration.is_calling():  # It has declared the queues that it reads.
                 return _migration.submit(broker, self._bound_queues(exchange, routing_key, set()), message)
+            running = (task := get_current_worker_task()) and task.request.delivery_info or {}
+            check_priority(broker, message["headers"]["task"], properties.get("priority"), running.get("priority"))
             submit = broker.submit
             if (app := _worker.sending_app()) and app in self.connection.apps():
                 submit = functools.partial(_deferred.submit, broker, control_queue_of(app), deferred=deferred)
@@ -284,12 +287,13 @@ class Transport(virtual.Transport):
 
     def as_uri(self, uri: str, include_password: bool = False, mask: str = "**") -> str:
         shown = self._token and (urllib.parse.quote(self._token, safe="") if include_password else mask)
-        return URL_PREFIX + str(self._url).replace("//", f"//:{shown}@" if shown else "//", 1)
+        prefix = f"{self.client.uri_prefix}+" if self.client.uri_prefix else URL_PREFIX
+        return prefix + str(self._url).replace("//", f"//:{shown}@" if shown else "//", 1)
 
     def apps(self) -> list[Any]:
         """Returns the applications that use this broker. In most threads, celery.current_app is not one of them."""
         return [app for app in list(_get_active_apps())
-                if app.configured and TOKEN.sub("", str(app.conf.broker_write_url)) == URL_PREFIX + self._url]
+                if app.configured and PREFIX.sub("", TOKEN.sub("", str(app.conf.broker_write_url))) == self._url]
 
     def control_queues(self) -> set[str]:
         return set(map(control_queue_of, self.apps() or [get_current_app()]))
@@ -350,5 +354,7 @@ class Transport(virtual.Transport):
             time.sleep(min(interval, deadline - now))
 
 
+# From release 5.7 on, Kombu accepts only an alias in a URL, and no longer the name of a class.
+TRANSPORT_ALIASES[Transport.driver_type] = f"{__name__}:Transport"
 # In this step, a starting worker copies the revoked ids from the other workers. Celery skips it for an unknown driver.
 Mingle.compatible_transports.add(Transport.driver_type)

@@ -18,7 +18,7 @@ from kombu.utils.encoding import safe_repr
 
 from .._client.calls import INPUT_BYTES, Calls, _new_key, _parts
 from .._client.client import Client
-from .._common.errors import ApiError, Unavailable
+from .._common.errors import ApiError, ChronosError, Unavailable
 from .._common.http import Endpoints
 from .._common.jobs import to_json
 from .._common.release import LEVEL_MIN
@@ -251,6 +251,20 @@ def eta_of(message: Message) -> float:
     return float(maybe_make_aware(maybe_iso8601(eta)).timestamp()) if eta else 0.0
 
 
+def _level(priority: Any) -> int:
+    return min(max(int(priority or 0), 0), PRIORITY_MAX)
+
+
+def check_priority(broker: Broker, task: str, priority: Any, accepted: Any = None) -> None:
+    """Raises ChronosError if a task has a priority, and the URL does not state the order of priorities.
+
+    `accepted` is the priority of the running task. It is permitted, because an error would lose that task's retry.
+    """
+    if not broker.first_priority and _level(priority) not in (0, _level(accepted)):
+        raise ChronosError(f"task {task} has the priority {priority}, but brokers differ in the order of priorities; "
+                           f"{_options.PRIORITY_ADVICE}")
+
+
 def _size_advice(message: Message) -> str:
     """Returns the remedy for a message that is too large."""
     if message["headers"]["task"] == "celery.chord_unlock":
@@ -268,11 +282,7 @@ def task_spec(broker: Broker, queue: str, message: Message) -> dict[str, Any]:
     if "message_zlib" in value and (size := len(to_json(value))) > INPUT_BYTES:
         raise ApiError("INVALID_ARGUMENT", f"the message of task {headers['task']} has {size} bytes after compression, "
                        f"and the limit is 256 KiB; {_size_advice(message)}")
-    priority = min(max(int(message["properties"].get("priority") or 0), 0), PRIORITY_MAX)
-    if priority and not broker.first_priority:
-        _options.warn_once("", "priority", "Chronos runs the highest priority first, as RabbitMQ does; add "
-                           "first_priority=lowest to broker_url for the order of Redis, or first_priority=highest")
-    eta = eta_of(message)
+    priority, eta = _level(message["properties"].get("priority")), eta_of(message)
     return {"task": {"name": task_name(headers["task"]), "input": value}, "queue": safe_name(queue),
             "labels": {ID_LABEL: safe_name(str(headers["id"])), QUEUE_LABEL: safe_name(queue)},
             "run_timeout_ms": -1, "max_attempts": MAX_ATTEMPTS, **broker.retention(), **broker.health(message),

@@ -14,8 +14,8 @@ from typing import Any
 from .._common.errors import ApiError, ChronosError
 from .._common.log import log
 from . import _backlog, _deferred
-from ._broker import (CONTROL_LABEL, ID_LABEL, QUEUE_LABEL, REVOKED_HEADER, Broker, Message, eta_of, safe_name,
-                      task_spec, unpack)
+from ._broker import (CONTROL_LABEL, ID_LABEL, QUEUE_LABEL, REVOKED_HEADER, Broker, Message, check_priority, eta_of,
+                      safe_name, task_spec, unpack)
 
 INTERVAL = 0.5  # An idle migration looks for new jobs at this interval in seconds.
 PAST = "2000-01-01T00:00:00+00:00"
@@ -37,6 +37,7 @@ def submit(broker: Broker, queues: list[str], message: Message) -> None:
     if len(queues) > 1:
         raise ChronosError(f"task {headers['id']} matches the queues {', '.join(queues)}, and would be copied to each; "
                            "migrate one queue at a time with --queues")
+    check_priority(broker, headers["task"], message["properties"].get("priority"))
     identity = repr((queues[0], headers["id"], headers.get("retries"), message["properties"]["delivery_tag"]))
     try:
         broker.submit(task_spec(broker, queues[0], message),

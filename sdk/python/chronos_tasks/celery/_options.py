@@ -16,11 +16,13 @@ FORMS = {"timeout": "SECONDS", "send_timeout": "SECONDS|none", "lost_after": "SE
          "keep": "SECONDS|cluster", "kill_worker": "true|false", "topics": "kombu|amqp",
          "first_priority": "highest|lowest", "queue_order_strategy": "round_robin|oldest",
          "report_waiting": "true|false"}
-# An empty value means that the URL has made no choice, which causes a warning or an error where the choice matters.
+# An empty value means that the URL has made no choice, which causes an error where the choice matters.
 DEFAULTS = {"timeout": "10", "send_timeout": "4", "lost_after": "3600", "keep": "86400", "kill_worker": "true",
             "topics": "", "first_priority": "", "report_waiting": "true"}
 FIXED = {"edition": "2", "confirm_receipt": "true", "wait_in_task": "true"}  # These options have only one value.
 TLS_FILES = "ca_certs", "certfile", "keyfile"  # These are keys of broker_use_ssl. For Redis, they start with "ssl_".
+PRIORITY_ADVICE = ("add first_priority=lowest to broker_url to run priority 0 first, as Redis does, or "
+                   "first_priority=highest to run the highest number first, as RabbitMQ does")
 warn_once = WarnOnce()
 
 

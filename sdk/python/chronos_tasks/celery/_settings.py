@@ -11,7 +11,7 @@ from typing import Any
 from celery.exceptions import ImproperlyConfigured
 from kombu.transport.base import to_rabbitmq_queue_arguments
 
-from ._options import FORMS, warn_about_queue_order
+from ._options import FORMS, PRIORITY_ADVICE, warn_about_queue_order
 
 SEPARATION = ("to separate applications, give each its own queues, control_exchange and event_exchange, and then "
               "remove the entry")
@@ -44,8 +44,7 @@ def check_transport_options(options: Mapping[str, Any], has_priority_order: bool
                         "tasks a priority")
     warn_about_queue_order(options)
     if options.get("priority_steps") and not has_priority_order:
-        problems.append("priority_steps: Redis runs priority 0 first, and Chronos the highest; add "
-                        "first_priority=lowest or first_priority=highest to broker_url")
+        problems.append(f"priority_steps: {PRIORITY_ADVICE}")
     if problems:
         raise ImproperlyConfigured("\n  ".join(["Chronos does not support these entries of broker_transport_options:",
                                                 *problems]))

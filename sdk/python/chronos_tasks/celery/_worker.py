@@ -17,9 +17,10 @@ from celery.worker import control
 from celery.worker.request import Request
 from kombu.utils.compat import detect_environment
 
+from .._common.errors import ChronosError
 from .._common.log import log
 from . import _bindings, _control, _deferred, _events, _scheduled, _settings
-from ._broker import Broker, Message, control_queue_of, pack, safe_name
+from ._broker import Broker, Message, check_priority, control_queue_of, pack, safe_name
 from ._session import Attempt, Inbox, Session
 from ._tasks import Receiver, Tasks, message_of
 
@@ -27,7 +28,7 @@ TESTED_VERSIONS = (5, 2), (5, 6)
 CONTROL_SLOTS = 4
 
 
-def _check(app: Any) -> None:
+def _check(broker: Broker, app: Any) -> None:
     """Raises ImproperlyConfigured for a setting that cannot work."""
     if isinstance(app.backend, RPCBackend):
         raise ImproperlyConfigured("Chronos cannot carry rpc:// results; set result_backend to a database or Redis")
@@ -38,6 +39,13 @@ def _check(app: Any) -> None:
                     celery.__version__)
     for queue in app.amqp.queues.values():  # A task can send to any of them, and an error would then end its chain.
         _settings.check_queue(queue.name, _settings.arguments_of(queue))
+    try:
+        for task in app.tasks.values():
+            check_priority(broker, task.name, task.priority)
+        for entry in app.conf.beat_schedule.values():  # Beat would only log the error, and skip the task.
+            check_priority(broker, entry.get("task"), (entry.get("options") or {}).get("priority"))
+    except ChronosError as error:
+        raise ImproperlyConfigured(str(error)) from None
 
 
 class Worker:
@@ -47,7 +55,7 @@ class Worker:
         self._broker, self._consumer = broker, controller.consumer
         self.app = controller.app
         self.tasks = Tasks(broker, self._consumer)
-        _check(self.app)
+        _check(broker, self.app)
         if controller.task_events:
             _events.check(broker, self.app.conf.event_exchange)
         self._grouping = _events.Grouping(self._consumer)
