@@ -54,6 +54,8 @@ def _reject(value: object) -> NoReturn:
     if isinstance(value, JobRequest):
         raise MisplacedHandle("it contains the request of a job that has not been submitted; return the handle from "
                               "submit(), or for several jobs, from submit_batch()")
+    if type(value).__module__ == "django.utils.functional":
+        raise TypeError("it contains a lazy object of Django; use str() for a translation, or the id of a user")
     raise TypeError(f"Object of type {type(value).__name__} is not JSON serializable")
 
 

@@ -246,10 +246,11 @@ class Deferred:
                  contents: Sequence[tuple[Mapping[str, Any], str]]) -> None:
         """`contents` has the content of each row, and the unique key of its job or ""."""
         self._app, self._recorder = app, recorder_of(app)
-        # A relay with another kind of token would not find the key of a call, so it must not race with the commit.
+        # A relay must not race with the commit: with another kind of token or another cluster, it would not find the
+        # row's key. A row with a unique key is due at once, because the commit of its successor must submit it first.
         later = timezone.now() + timedelta(seconds=RETRY_FULL)
         self._rows = [_Row(model()(key=uuid.uuid4(), request=_rows.encode(app._name, content),
-                                   retry_at=later if "call" in content else None,
+                                   retry_at=None if key else later,
                                    unique_key=hashlib.sha256(key.encode()).hexdigest() if key else None))
                       for content, key in contents]
         self._hooks: list[Hook] = []

@@ -125,7 +125,9 @@ def job_request(task: Task, /, *args: Any, **kwargs: Any) -> JobRequest[Any]:
     if not isinstance(backend, ChronosBackend):
         raise InvalidTask(f"The backend {task.backend!r} of {task.module_path} is not a ChronosBackend.")
     queue = _DEFAULT_QUEUE if task.queue_name == DEFAULT_TASK_QUEUE_NAME else task.queue_name
-    declared = inherit(without_conflicts(app._defaults, backend._job_options), backend._job_options)
+    # Django's framework has no time limit, so its tasks, which can come from a library, do not expect one.
+    declared = {"timeout": None,
+                **inherit(without_conflicts(app._defaults, backend._job_options), backend._job_options)}
     options = {**declared, "queue": queue, "head_start": task.priority * _PRIORITY_STEP}
     call = {"args": normalize_json(args), "kwargs": normalize_json(kwargs), "backend": task.backend,
             "priority": task.priority}

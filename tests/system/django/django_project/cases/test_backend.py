@@ -146,6 +146,17 @@ class Backend(TransactionTestCase):
     def test_submit_by_name(self):
         self.assertEqual(app.client.submit(JobRequest.task(f"shop:{add.module_path}", {"args": [1, 2]})).result(120), 3)
 
+    def test_time_limit(self):
+        def limit():
+            return app.client.job(add.enqueue(1).id).info().raw["spec"]["run_timeout_ms"]
+
+        self.assertEqual(limit(), -1)
+        with mock.patch.dict(app._defaults, timeout=60):
+            self.assertEqual(limit(), 60_000)
+        backend = {"BACKEND": "chronos_tasks.django.backend.ChronosBackend", "OPTIONS": {"timeout": 30}}
+        with override_settings(TASKS={"default": backend}):
+            self.assertEqual(limit(), 30_000)
+
     def test_default_queue(self):
         result = add.get_result(add.enqueue(1).id)
         self.assertEqual((result.task.queue_name, app.client.job(result.id).info().queue), ("default", "shop"))

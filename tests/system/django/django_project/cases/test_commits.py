@@ -20,6 +20,7 @@ from django.test import TestCase, TransactionTestCase, override_settings
 from django.test.utils import CaptureQueriesContext
 from django.urls import path
 from django.utils import timezone
+from django.utils.translation import gettext_lazy
 
 from chronos_tasks import ApiError, BatchError, Client, JobRequest, Unavailable, testing
 from chronos_tasks.django import _deferred, _outbox, app, immediate_submits, submit_on_commit, submit_via_outbox
@@ -94,6 +95,22 @@ class OwnQueue:
 @override_settings(ROOT_URLCONF=__name__)
 class Commits(OwnQueue, TransactionTestCase):
     databases = {"default", "archive"}
+
+    def test_relay_does_not_race_with_commit(self):
+        """A relay that polls between the commit and its hook can belong to a deployment with another cluster."""
+        relayed = []
+
+        async def send(rows):
+            relayed.extend(rows)
+            return {}
+
+        with mock.patch.object(timezone, "now", return_value=timezone.now()), transaction.atomic():
+            transaction.on_commit(lambda: _outbox.finish(_outbox.Relay(_outbox._Table("default"), send).drain()))
+            self.submit("first")
+        self.assertEqual((relayed, self.values()), ([], ["first"]))
+
+    def test_lazy_argument(self):
+        self.assertRaisesRegex(TypeError, r"use str\(\) for a translation", echo.submit, gettext_lazy("Yes"))
 
     def test_generated_transactions(self):
         """Nests blocks and savepoints of two databases at random. A job needs the commit of all that surround it."""
