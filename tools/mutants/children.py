@@ -18,6 +18,8 @@ def caught(says: str) -> dict[str, object]:
 MUTANTS = [
     ("children-key-ignores-queue", CHILDREN, "fsm_queue_hash(s->queue)));", "0));", caught(STATE)),
     ("children-survive-any-failure", CHILDREN, "(has_failed && !survives_failure(&child))", "false", caught(STATE)),
+    ("children-equal-submits-are-merged", CHILDREN, "known.is_ambiguous |= has_used(&known, token);",
+     "known.is_ambiguous |= has_used(&known, token) && false;", caught(STATE)),
     ("children-interrupted-snooze-discards-keys", CHILDREN,
      "event == JOB_EVENT_RELEASE && s->reason != REASON(INTERRUPTED) &&", "event == JOB_EVENT_RELEASE &&",
      caught(STATE)),

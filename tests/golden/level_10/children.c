@@ -48,8 +48,15 @@ void write_level_10_children(struct writer *w) {
     Chronos__Internal__V1__UpdateJobStatus end = write_start(w, parent, POLLER);
     uint64_t retry;
 
-    end.child_seq = put_job(w, "submit_child", child_of(w, &end));
+    write_attempt(w, put_job(w, "submit_child", child_of(w, &end)), "1");
+    end.outcome = O(RELEASED);
+    end.started = true;
+    put_ok(w, "release_parent", COMMAND(UPDATE_JOB_STATUS, end, w->now_ms));
+    end = write_start(w, parent, POLLER);
     put_expecting(w, "repeat_child", FSM_EXISTING, child_of(w, &end));
+    /* The first of the two new jobs is for the previous submit. */
+    write_attempt(w, put_job(w, "equal_child", child_of(w, &end)), "2");
+    end.child_seq = fsm_next_seq(w->x.f) - 1;
     put_ok(w, "return_child", COMMAND(UPDATE_JOB_STATUS, end, w->now_ms));
     write_attempt(w, end.child_seq, NULL);
     write_due(w, 0);

@@ -135,20 +135,12 @@ static bool is_well_formed(const Chronos__Internal__V1__SubmitJobItem *x) {
            strlen(x->idempotency_key) <= NAME_BYTES_MAX && x->request_hash.len <= REQUEST_BYTES_MAX;
 }
 
-static struct jm_result submit_new(struct job_model *m,
+static struct jm_result create_new(struct job_model *m, struct jm_job job,
                                    const Chronos__Internal__V1__SubmitJobItem *x) {
-    struct jm_job job = {.spec = jm_spec_read(x->spec),
-                         .max_attempts = x->max_attempts,
-                         .queue_hash = jm_text_hash(x->queue),
-                         .rollup_hash = jm_rollup_hash(m, x->spec),
-                         .scoped = jm_caller_is_scoped(m)};
-    uint64_t count = x->on_each ? count_workers(m, &job.spec.wants) : 1;
-    struct jm_result r = jm_child_prepare(m, &job, x);
+    const uint64_t count = x->on_each ? count_workers(m, &job.spec.wants) : 1;
+    struct jm_result r = result(jm_batch_admits(m, &job), 0);
     struct jm_leaders leaders;
 
-    if (r.code != FSM_OK)
-        return r;
-    r = result(jm_batch_admits(m, &job), 0);
     if (r.code == FSM_OK)
         r = jm_replace_plan(m, &job);
     if (r.code == FSM_OK)
@@ -167,6 +159,22 @@ static struct jm_result submit_new(struct job_model *m,
     return r;
 }
 
+static struct jm_result submit_new(struct job_model *m,
+                                   const Chronos__Internal__V1__SubmitJobItem *x) {
+    struct jm_job job = {.spec = jm_spec_read(x->spec),
+                         .max_attempts = x->max_attempts,
+                         .queue_hash = jm_text_hash(x->queue),
+                         .rollup_hash = jm_rollup_hash(m, x->spec),
+                         .scoped = jm_caller_is_scoped(m)};
+    const struct jm_result r = jm_child_prepare(m, &job, x);
+
+    if (r.code != FSM_OK)
+        return r;
+    if (jm_child_is_owed(m, &job))
+        m->stats[SIM_STAT_CHILDREN_MADE_UP] += create_new(m, job, x).code == FSM_OK;
+    return create_new(m, job, x);
+}
+
 static struct jm_result submit(struct job_model *m, const Chronos__Internal__V1__SubmitJobItem *x) {
     const struct jm_key_use use = {.key = x->idempotency_key,
                                    .scope = x->queue,
@@ -181,8 +189,7 @@ static struct jm_result submit(struct job_model *m, const Chronos__Internal__V1_
     if (r.code != FSM_OK)
         return r;
     r = submit_new(m, x);
-    if (!use.key[0] || m->no_memory ||
-        (r.code != FSM_OK && !(r.code == FSM_EXISTING && r.unique_held)))
+    if (!use.key[0] || m->no_memory || (r.code != FSM_OK && r.code != FSM_EXISTING))
         return r;
     jm_key_keep(m, &use, &r);
     if (jm_key_is_automatic(m, use.key)) {

@@ -58,6 +58,15 @@ static struct jm_job *find_by_key(const struct job_model *m, const struct jm_job
     return NULL;
 }
 
+/* Does the same, but ignores a submit from before the last fresh start of the parent. */
+static struct jm_job *find_current(const struct job_model *m, const struct jm_job *job) {
+    struct jm_job *first = job->family.key_hash != 0 ? find_by_key(m, job) : NULL;
+
+    return first && first->family.token > existing(m, job->family.parent)->family.start_index
+               ? first
+               : NULL;
+}
+
 static bool survives_failure(const struct jm_job *child) {
     const bool has_started = child->attempt > 0 || child->awaits_child || !is_live(child);
 
@@ -80,6 +89,13 @@ static struct jm_result reuse(struct job_model *m, const struct jm_job *job,
         m->stats[SIM_STAT_CHILDREN_NEW_AFTER_RESTART]++;
         return (struct jm_result){.code = FSM_OK};
     }
+    first->family.is_ambiguous |=
+        token == first->family.token || (token < first->family.token && first->family.is_received);
+    if (first->family.is_ambiguous) {
+        m->stats[SIM_STAT_CHILDREN_AMBIGUOUS]++;
+        first->family.token = MAX(first->family.token, token);
+        return (struct jm_result){.code = FSM_OK};
+    }
     if (!child || (has_failed && !survives_failure(child))) {
         m->stats[SIM_STAT_CHILDREN_NEW_AFTER_FAILURE] += child != NULL;
         return (struct jm_result){.code = FSM_OK};
@@ -87,6 +103,7 @@ static struct jm_result reuse(struct job_model *m, const struct jm_job *job,
     m->stats[has_failed ? SIM_STAT_CHILDREN_REUSED_AFTER_FAILURE : SIM_STAT_CHILDREN_REUSED] +=
         first->family.token < token;
     first->family.token = MAX(first->family.token, token);
+    first->family.is_received = true;
     if (child->family.parent < parent->seq) {
         child->family.parent = parent->seq;
         child->family.is_returned = false;
@@ -116,12 +133,18 @@ struct jm_result jm_child_prepare(struct job_model *m, struct jm_job *job,
         job->family.tick_s = parent->tick_s;
     }
     if (!named->key[0] || named->fencing_token <= parent->family.start_index ||
-        (x->idempotency_key[0] && !jm_key_is_automatic(m, x->idempotency_key)))
+        (x->on_each && x->idempotency_key[0] && !jm_key_is_automatic(m, x->idempotency_key)))
         return r;
     job->family.key_hash = jm_text_hash(named->key);
     r = reuse(m, job, parent, named->fencing_token);
     parent->family.has_children |= r.code == FSM_EXISTING && !named->is_hidden;
     return r;
+}
+
+bool jm_child_is_owed(const struct job_model *m, const struct jm_job *job) {
+    const struct jm_job *first = find_current(m, job);
+
+    return first && first->family.is_ambiguous && first->family.is_received;
 }
 
 void jm_child_created(struct job_model *m, const Chronos__Internal__V1__SubmitJobItem *x,
@@ -133,7 +156,10 @@ void jm_child_created(struct job_model *m, const Chronos__Internal__V1__SubmitJo
     m->stats[SIM_STAT_CHILDREN_CREATED]++;
     existing(m, j->family.parent)->family.has_children |= !x->parent->is_hidden;
     if (j->family.key_hash != 0) {
-        j->family.token = x->parent->fencing_token;
+        const struct jm_job *before = find_current(m, j);
+
+        j->family.token = MAX(x->parent->fencing_token, before ? before->family.token : 0);
+        j->family.is_ambiguous = before && before->family.is_ambiguous;
         j->family.more = r->more;
     }
 }

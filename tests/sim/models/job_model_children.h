@@ -17,8 +17,10 @@ struct jm_family {
     int64_t tick_s;
     /* These fields describe a submit with a key. */
     uint64_t key_hash;
-    uint64_t token; /* in its first job: the newest attempt that has submitted or received it */
-    uint64_t more;  /* likewise: the number of further jobs */
+    uint64_t token;    /* in its first job: the newest attempt that has submitted or received it */
+    uint64_t more;     /* likewise: the number of further jobs */
+    bool is_received;  /* likewise: the last submit with the key has received it */
+    bool is_ambiguous; /* likewise: an attempt has used the key twice */
     /* These fields describe the job as a parent. */
     bool has_children;
     uint64_t start_index, failure_index; /* of its last fresh start and its last failure */
@@ -41,6 +43,8 @@ uint64_t jm_schedule_of(const struct job_model *m, const struct jm_job *j);
  * created, and otherwise the rejection or the child of an earlier attempt. */
 struct jm_result jm_child_prepare(struct job_model *m, struct jm_job *job,
                                   const Chronos__Internal__V1__SubmitJobItem *x);
+/* Returns true if the key of the prepared @job is ambiguous, and its last use got no new job. */
+bool jm_child_is_owed(const struct job_model *m, const struct jm_job *job);
 /* Records that @x has created the jobs in @r. */
 void jm_child_created(struct job_model *m, const Chronos__Internal__V1__SubmitJobItem *x,
                       const struct jm_result *r);

@@ -181,7 +181,7 @@ void jm_key_keep(struct job_model *m, const struct jm_key_use *use, const struct
 
     if (!use->key[0])
         return;
-    if (use->of_schedule || r->unique_held)
+    if (use->of_schedule || r->code == FSM_EXISTING)
         m->next_seq++; /* a key that creates no job of its own uses up a job number */
     m->stats[SIM_STAT_SCOPED_KEYS] += jm_caller_is_scoped(m);
     batch = get(m, name);

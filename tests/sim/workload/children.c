@@ -170,14 +170,18 @@ static void submit(struct request *r) {
 
 /* ---- handlers -------------------------------------------------------------------------------- */
 
-/* Both jobs can have the same key, which then stands for one child in each queue. */
+/* Both jobs can have the same key, which then stands for one child in each queue. Some attempts
+ * submit the first job twice. */
 static void add_jobs(struct request *r) {
     struct rng rng = rng_of(r->world, r->parent, 1);
     const bool has_two = rng_chance(&rng, 400), shares_key = rng_chance(&rng, 400);
+    const Chronos__V1__JobSpec *first = draw_child(r, &rng);
 
-    add_child(r, &rng, draw_child(r, &rng), "first");
+    add_child(r, &rng, first, "first");
     if (has_two)
         add_child(r, &rng, draw_child(r, &rng), shares_key ? "first" : "second");
+    if (r->parent->attempt > 1 && rng_chance(&r->world->rng, 300))
+        add_child(r, &rng, first, "first");
 }
 
 static void add_batch(struct request *r) {

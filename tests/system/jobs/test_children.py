@@ -145,6 +145,8 @@ def test_repeats(c: Checks, w: Cluster) -> None:
             reused, ids = same(a, ids)
             c.equal(f"the children after {name}", reused, expected)
         c.check("a late submit from before the snooze is new work", child(w, previous, "nobody", "waiting") != ids[1])
+        worker.report([a], "RELEASED")
+        a = worker.take()
         c.equal("and does not replace the child", child(w, a, "nobody", "waiting"), ids[1])
         for flags, expected_again in ((), True), (("--from-start",), False):
             worker.report([a], "FAILED", final=True)
@@ -152,6 +154,36 @@ def test_repeats(c: Checks, w: Cluster) -> None:
             a = worker.take()
             c.equal(f"a manual retry {flags}", child(w, a, "nobody", "waiting") == ids[1], expected_again)
         worker.report([a], "COMPLETED")
+
+
+def test_equal_submits(c: Checks, w: Cluster) -> None:
+    def use(a: Json, key: str, request: str = "") -> str:
+        return str(call(w, "SubmitJob", spec={"task": {"name": f"equal-{key}"}}, parent=parent_of(a, key),
+                        idempotency_key=request)["job_id"])
+
+    def count(key: str) -> int:
+        return sum(get(w, job_id)["spec"]["task"]["name"] == f"equal-{key}" for job_id in children(w, parent))
+
+    parent = submit(w, "equal")
+    with worker_of(w, "equal") as worker:
+        first = worker.take()
+        ids = {key: use(first, key, f"first-{key}") for key in ("early", "late", "single")}
+        use(first, "early")
+        worker.report([first], "RELEASED")
+        second = worker.take()
+        use(second, "early")
+        c.equal("a key that an attempt has used twice returns no child", count("early"), 3)
+        c.equal("a key with one use does", use(second, "late"), ids["late"])
+        use(second, "late")
+        c.equal("its second use also creates the job for the first", count("late"), 3)
+        for request in ("first-single", "second-single", "second-single"):
+            c.equal("a request that is repeated with its idempotency key is one use",
+                    (use(second, "single", request), count("single")), (ids["single"], 1))
+        newer = use(second, "overtaken")
+        c.equal("the late row of an earlier attempt is the same child", use(first, "overtaken"), newer)
+        use(first, "overtaken")
+        c.equal("but two such rows are not", count("overtaken"), 3)
+        worker.report([second], "COMPLETED")
 
 
 def test_return(c: Checks, w: Cluster) -> None:
@@ -332,6 +364,8 @@ def test_retention(c: Checks, w: Cluster) -> None:
         worker.finish("COMPLETED")
         worker.finish("COMPLETED")
         checks.wait_for(lambda: worker.poll(no_wait=True) or is_removed(other), 30, 0.1)
+        worker.report([a], "RELEASED")
+        a = worker.take()
         c.equal("an unfinished parent keeps its child", child(w, a, "brief", "k", queue="brief"), kept)
         worker.report([a], "COMPLETED")
 
@@ -484,8 +518,9 @@ def test_scopes(c: Checks, w: Cluster) -> None:
 
 def main() -> None:
     w = Cluster(flags=FLAGS, workers=False)
-    checks.run(*checks.bind(w, test_links, test_repeats, test_return, test_invalid_returns, test_stops, test_nightly,
-                            test_unreturned_batch, test_members, test_workflow, test_retention,
+    checks.run(*checks.bind(w, test_links, test_repeats, test_equal_submits, test_return, test_invalid_returns,
+                            test_stops, test_nightly, test_unreturned_batch, test_members, test_workflow,
+                            test_retention,
                             test_failure_callback, test_chain_of_children, test_rules_of_parent, test_generations,
                             test_partial_repair, test_scopes),
                on_failure=w.print_logs)

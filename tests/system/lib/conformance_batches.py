@@ -180,7 +180,7 @@ def planning_task(c: Checks, s: Scenario) -> None:
     try:
         s.worker(env, concurrency=2)
         done, replaced = [rpc.COMPLETED], [rpc.CANCELLED, rpc.COMPLETED]
-        c.equal("a retry after the submit keeps the first batch", plan([one, two], [three]), ([1, 2], done))
+        c.equal("a retry after the submit keeps the first batch", plan([one, two], [one, two]), ([1, 2], done))
         c.equal("a retry continues an incomplete batch", plan([one, invalid], [one, two, three]), ([1, 2, 3], done))
         c.equal("it replaces one with other members", plan([one, invalid], [three, two]), ([3, 2], replaced))
         c.equal("it replaces one with more members", plan([one, two, invalid], [one]), ([1], replaced))
@@ -210,7 +210,7 @@ def planning_task(c: Checks, s: Scenario) -> None:
         c.equal("after a snooze, the same members return the same batch", snoozing([one, two], [one, two])[0], None)
         for later in ([three, two], [one]):
             code, message = snoozing([one, two], later)
-            c.check("other members fail the planner", code == "JOB_FAILED" and "before it snoozed" in message, message)
+            c.check("other members fail the planner", code == "JOB_FAILED" and "other members" in message, message)
     finally:
         cluster.nodes[0].kill()
 

@@ -152,16 +152,12 @@ def test_repeated_batches(c: checks.Checks) -> None:
     warnings()
     c.equal("a repeated call returns its batch", (plan(strict, "a"), warnings()), (True, []))
     for names in (["b"], ["a", "b"], ["not a name"]):
-        c.check(f"with the members {names}, it warns", plan(lenient, *names) and "other members" in warnings()[0])
-    c.check("in a strict app, it fails, but submits the missing callback", "other members" in error_of(
+        c.check(f"with the members {names}, it fails", "other members" in error_of(plan, lenient, *names))
+    c.check("it still submits the missing callback", "other members" in error_of(
         lambda: plan(strict, "b", callback=JobRequest.task("missing"))) and list(app.client.jobs(task="missing")))
     c.check("the error names generated values", "generated values" in error_of(plan, strict, "b"))
-
-    warnings()
-    other = JobRequest.task("other")
-    c.check("another callback causes a warning, or in a strict app a failure",
-            plan(lenient, "a", callback=other) and "another callback" in warnings()[0]
-            and "another callback" in error_of(lambda: plan(strict, "a", callback=other)))
+    c.check("another callback fails too",
+            "another callback" in error_of(lambda: plan(lenient, "a", callback=JobRequest.task("other"))))
 
 
 def test_changed_namespace(c: checks.Checks) -> None:

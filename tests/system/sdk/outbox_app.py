@@ -146,6 +146,27 @@ class Repository:
             await self.write(value)
 
 
+@app.task
+async def store_rows(cases):
+    """test_outbox.py describes the cases. Each has a stage, which fails so that the next attempt repeats it."""
+    async def store_case(case, transactions):
+        for letters in transactions:
+            async with transaction(connection):
+                await submit(connection, *(echo.request(f"{case} {letter}") for letter in letters.rstrip("!")))
+                if letters.endswith("!"):
+                    raise Rollback
+        raise Rollback
+
+    job, connection = context(), await connect()
+    for name, attempts in cases.items():
+        with contextlib.suppress(Rollback):
+            await job.stage_async(name, store_case, name, attempts[job.attempt - 1])
+    while job.attempt == 1:
+        if job.draining:
+            raise Snooze(0)
+        await asyncio.sleep(0.02)
+
+
 @app.task(resumable=True, retry=1)
 async def staged(case):
     """test_outbox.py describes the cases."""

@@ -85,6 +85,8 @@ class Handler:
         callback = self.request("a-callback", "summary", how) if has_callback else None
         with open(self.directory / "ledger", encoding="ascii") as ledger:
             added = sum(line.endswith(f" a-batch {place}\n") for line in ledger) if how == "growing" else 0
+        if added:
+            record(self.directory, "grown")
         members = [self.request("a-batch", i, how) for i in range(2 + added)]
         if how == "shuffled" and self.job.attempt % 2:
             members.reverse()
@@ -130,6 +132,11 @@ class Handler:
             for i in range((self.job.saved or {}).get(place, 0), len(rounds)):
                 await run_round(i)
                 await self.save({**(self.job.saved or {}), place: i + 1})
+        elif step["do"] == "outside":
+            for i in rounds:
+                if not (marker := self.directory / f"done{place.replace('/', '-')}.{i}").exists():
+                    await run_round(i)
+                    marker.touch()
         elif step["do"] in ("stage", "loop"):
             for i in rounds:
                 await run_round(i)
@@ -155,6 +162,7 @@ class Handler:
                 await (self.deploy(step) if step["do"] == "deploy" else self.end(step))
 
     async def run(self, steps, returns):
+        record(self.directory, "started")
         await self.perform(steps, "", True)
         value = "done"
         if returns in ("batch", "callback"):

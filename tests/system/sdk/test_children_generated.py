@@ -1,5 +1,5 @@
 #!/usr/bin/env tools/python
-"""A deployment or a lost worker neither repeats nor loses the children of a job.
+"""A deployment or a lost worker loses no child of a job, and repeats none that its request identifies.
 
 Each sequence builds a handler, which runs twice on the workers of each SDK: once with its deployments and once
 undisturbed. All sequences share one node, and one worker for each SDK and kind of handler. That worker is replaced when
@@ -12,6 +12,8 @@ are:
 2. With deployments, the same children run, and each as often as in the undisturbed run.
 3. The job lists all the jobs that it has submitted as its children, and no others.
 4. The job has the outcome of the child that its handler returns.
+5. If an attempt makes equal submits in one stage and between two saves, each of them may add a child to those counts.
+6. If the members of a batch have changed, the job fails with that cause.
 
 The operations are:
 
@@ -25,6 +27,7 @@ The operations are:
     stage             opens a block that is a stage
     loop COUNT        opens a block that is repeated
     cursor COUNT      the same, but it saves its position after each round, and resumes there
+    outside COUNT     the same, but it has one more round, and keeps its position in a file
     together COUNT    the same, but the rounds are concurrent
     stages COUNT      the same, and each round is a stage
     end               closes a block
@@ -62,7 +65,7 @@ from chronos_tasks import Client, JobRequest  # noqa: E402
 SDKS = os.environ.get("SDKS", "python,typescript").split(",")
 CHECKOUT = pathlib.Path(os.environ.get("CHRONOS_TEST_CHECKOUT", ROOT))
 KINDS = ("processes", "shared", "other")
-BLOCKS = ("stage", "loop", "cursor", "together", "stages")
+BLOCKS = ("stage", "loop", "cursor", "outside", "together", "stages")
 CONCURRENT = ("together", "stages")
 WAIT_S = 60
 PROCESSES, SHARED_SLOTS = 3, 100
@@ -71,7 +74,10 @@ FIXED = (  # A stage with a cursor is skipped, and a stage uses the position tha
     "stage; cursor 2; submit a plain; end; end; submit a plain; batch plain; deploy overrun; return job",
     "submit a plain; cursor 1; end; stage; cursor 3; submit a plain; deploy stop; end; end; return failure",
     "submit a timed; batch timed; batch shuffled; deploy overrun; fail",
-    "submit a plain; batch growing; deploy yield; deploy kill",
+    "submit a plain; deploy yield; deploy kill",
+    "batch growing; deploy overrun",
+    "outside 2; deploy overrun; submit a plain; end",
+    "outside 2; submit a later; deploy kill; end",
 )
 numbers = itertools.count()
 
@@ -81,12 +87,13 @@ def generate(rng):
         steps = []
         for _ in range(rng.randint(1, 3) + (depth == 0)):
             if depth < 2 and rng.random() < 0.5:
-                steps += [f"{rng.choice((*BLOCKS, 'stage', 'cursor'))} {rng.randint(2, 3)}", *block(depth + 1), "end"]
+                verb = rng.choice((*BLOCKS, "stage", "cursor", "outside"))
+                steps += [f"{verb} {rng.randint(2, 3)}", *block(depth + 1), "end"]
             elif rng.random() < 0.2:
                 steps.append(rng.choice((f"batch {rng.choice(('plain', 'timed', 'shuffled', 'growing'))}", "save")))
             else:
                 how = rng.choice(("plain", "plain", "plain", "once", "later", "call", "many", "timed"))
-                steps.append(f"submit {rng.choice(('a', 'a', 'a', 'b', 'own'))} {how}")
+                steps.append(f"submit {rng.choice(('a', 'a', 'b', 'own', 'own'))} {how}")
         return steps
 
     sequence = block(0)
@@ -131,8 +138,8 @@ class Plan:
             elif verb == "end":
                 blocks = blocks[:-1] or blocks
             elif verb in BLOCKS:
-                step.update(count=1 if verb == "stage" else int(words[0]), body=[])
-                if is_concurrent or verb == "cursor" and around & {"cursor", "loop"}:
+                step.update(count=1 if verb == "stage" else int(words[0]) + (verb == "outside"), body=[])
+                if is_concurrent or verb == "cursor" and around & {"cursor", "loop", "outside"}:
                     step["do"] = "loop"
                 blocks[-1]["body"].append(step)
                 blocks.append(step)
@@ -148,6 +155,18 @@ class Plan:
                 blocks[-1]["body"].append(step)
         cursors = [step["at"] for step in flattened(blocks[0]["body"]) if step["do"] == "cursor"]
         self.steps = protected(blocks[0]["body"], max(cursors, default=0))
+
+    def scope(self, place):
+        """Returns the part of a submit's place that ends with its innermost stage, or with a round after a save."""
+        parts, steps, length = place.split("/")[1:], self.steps, 0
+        for i, (position, _, turn) in enumerate(part.partition(".") for part in parts):
+            if not turn:
+                break
+            step = next(step for step in steps if step["at"] == int(position))
+            if step["do"] in ("stage", "stages") or step["do"] == "cursor" and turn != "0":
+                length = i + 1
+            steps = step["body"]
+        return tuple(parts[:length])
 
 
 def start_worker(sdk, kind, queue, generation):
@@ -256,7 +275,11 @@ class Run:
         for job_id, item in self.submitted.items():
             if item.endswith("-later"):
                 client.job(job_id).run_now()
-        for job_id in self.submitted:
+        self.listed = {job.id: job for job in self.job.children()}
+        for job_id in self.listed.keys() - self.submitted.keys():
+            if self.listed[job_id].raw["spec"].get("delay_ms", 0) > 1000:
+                client.job(job_id).run_now()
+        for job_id in self.listed.keys() | self.submitted.keys():
             client.job(job_id).wait(WAIT_S)
         return True
 
@@ -279,15 +302,32 @@ def expected_children(run):
     return collections.Counter(each[0] for each in distinct)
 
 
+def equal_submits(plan, run):
+    """Counts the submits of each item to which rule 5 applies."""
+    attempt, uses = 0, collections.Counter()
+    for word, *details in run.events():
+        attempt += word == "started"
+        if word == "submitted" and not details[1].endswith(("-batch", "-callback")):
+            uses[details[1], plan.scope(details[2]), attempt] += 1
+    ambiguous = {key[:2] for key, count in uses.items() if count > 1}
+    return collections.Counter(item for item, scope, _ in uses.elements() if (item, scope) in ambiguous)
+
+
 def judge(plan, calm, disturbed):
     """Yields each rule that the two runs break, with its details."""
-    for name, wanted, run in (("without", expected_children(calm), calm), ("with", calm.children(), disturbed)):
+    wanted = expected_children(calm)
+    for name, run in (("without", calm), ("with", disturbed)):
+        if run.events("grown"):
+            if run.info.state != "failed" or "other members" not in run.info.error:
+                yield "the new members of a batch are dropped", (run.info.state, run.info.error)
+            continue
+        allowed = equal_submits(plan, run)
         if lost := wanted - run.children():
             yield f"a child is lost {name} deployments", dict(lost)
-        if repeated := run.children() - wanted:
+        if repeated := run.children() - wanted - allowed:
             yield f"a child is repeated {name} deployments", dict(repeated)
-        if (listed := {job.id for job in run.job.children()}) != run.submitted.keys():
-            yield "the list of children is wrong", sorted(listed ^ run.submitted.keys())
+        if run.submitted.keys() - run.listed.keys() or len(run.listed) > len(run.submitted) + allowed.total():
+            yield "the list of children is wrong", sorted(run.listed.keys() ^ run.submitted.keys())
         info = run.info
         if not (info.failure_reason == "child" if plan.returns == "failure" else
                 info.state == "completed" and (info.result["completed"] == 2 if plan.returns == "batch" else

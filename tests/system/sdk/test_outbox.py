@@ -253,6 +253,32 @@ def takeover(c, w):
             stop(relay)
 
 
+def repeated_rows(c, w):
+    """A deployment interrupts a task that has stored rows. Each case has the transactions of its two attempts.
+
+    A transaction has one row for each letter. One that ends with "!" is rolled back.
+    """
+    cases = {"repeated": (["a", "bc"], ["a", "bc", "d"], "abcd"), "undone": (["a!"], ["a"], "a"),
+             "retried": (["a!", "a"], ["a"], "a"), "retried_later": (["a"], ["a!", "a"], "a"),
+             "early_loop": (["a"], ["a", "a"], "aaa"), "late_loop": (["a", "a"], ["a"], "aaa"),
+             "mixed_loop": (["a", "b"], ["c", "b"], "abbc")}
+    for driver in RELAYS:
+        w.create_table(name := f"repeated_{driver}")
+        job = w.client.submit(JobRequest.task("shop:store_rows", {"cases": cases}, queue=name))
+        worker = w.start(driver, name, "worker")
+        wait_for(lambda: "mixed_loop b" in w.values(name, task="shop:echo"), WAIT_S)
+        stop(worker)
+        worker = w.start(driver, name, "worker")
+        info = job.wait(WAIT_S * checks.patience())
+        c.equal(f"{driver}: the second attempt completes", (info.state, info.attempt), ("completed", 2))
+        wait_for(lambda: not w.errors(name), WAIT_S)
+        values = [child.input["value"].split() for child in job.children()]
+        for case, (*_, expected) in cases.items():
+            c.equal(f"{driver}: the children of the case {case}",
+                    "".join(sorted(letter for each, letter in values if each == case)), expected)
+        stop(worker)
+
+
 def killed_process(c, w):
     """The main process of a Python worker or relay replaces each of its descendants."""
     for command in ("worker", "relay"):
@@ -262,7 +288,10 @@ def killed_process(c, w):
             w.insert(name, spec(name, count))
             eventually(c, f"the {command} submits row {count}", lambda: (w.errors(name), w.values(name)),
                        ([], list(range(count + 1))))
-            c.equal("it has reported each kill", w.log(name).count("relay has exited with status -9"), count)
+            eventually(c, "it has reported each kill", lambda: w.log(name).count("relay has exited with status -9"),
+                       count)
+            if command == "worker":  # It exits if its first handler process dies during the start.
+                wait_for(lambda: w.values(name, states=["completed"]), WAIT_S)
             children = processes.descendants(main.pid)
             for pid in children if count < 2 else ():
                 processes.signal_pid(pid, signal.SIGKILL)
@@ -419,6 +448,6 @@ def mixed_takeover(c, w):
 
 world = World(1, ["--limits.jobs_per_call", "50"])  # A page of the relay is larger.
 checks.run(*checks.bind(world, example_table, example_rows, drivers, current_drivers, examples, invalid_rows, keys,
-                        limits, takeover, killed_process, privileges, outages, scoped_token, mixed_tokens,
-                        mixed_takeover),
+                        limits, takeover, repeated_rows, killed_process, privileges, outages, scoped_token,
+                        mixed_tokens, mixed_takeover),
            on_failure=world.print_logs)

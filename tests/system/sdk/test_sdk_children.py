@@ -97,7 +97,8 @@ def check_starting_over(c, w):
 
     job = w.run("change_batch")
     c.check("other members after a failure name the cause and the remedy",
-            "before it failed" in job.error and f"job retry {job.id} --from-start" in job.error, job.error)
+            "other members in an earlier attempt" in job.error and f"job retry {job.id} --from-start" in job.error,
+            job.error)
     c.equal("that remedy submits the new batch once",
             (start_over(job).state, [w.events()[f"ran member{i}"] for i in (1, 2, 3)]), ("completed", [1, 0, 1]))
     job = w.run("return_batch")

@@ -1,8 +1,8 @@
 #!/usr/bin/env tools/python
 """The workers of both SDKs follow their rules in the cases that test_workers_generated.py does not draw.
 
-Those are a shutdown, faulty on_success functions, work that outlasts its attempt, and invalid options. Real
-workers run the tasks of rules_tasks.py and ../typescript/programs/rules.mjs against one node.
+Those are a shutdown, a failover, faulty on_success functions, work that outlasts its attempt, and invalid options.
+Real workers run the tasks of rules_tasks.py and ../typescript/programs/rules.mjs against one node.
 """
 import json
 import os
@@ -15,6 +15,7 @@ import time
 from tests.system.lib import checks, node_sdk, processes
 from tests.system.lib.checks import poll_for, wait_for
 from tests.system.lib.cluster import ROOT, Cluster, temporary_directory
+from tests.system.lib.http_proxy import HttpProxy
 
 sys.path.insert(0, str(ROOT / "sdk/python"))
 
@@ -22,6 +23,7 @@ import chronos_tasks as sdk  # noqa: E402
 
 HERE = pathlib.Path(__file__).resolve().parent
 WAIT_S = 25
+FLAGS = ("--worker.lease", "5m", "--worker.lost_after", "1h")
 
 
 class Worker:
@@ -112,6 +114,30 @@ def test_faulty_on_success(c):
                 or "onSuccess failed" in worker.log(), worker.log())
 
 
+def test_lost_acknowledgement(c):
+    """The cluster stores a result, but its response is lost. The worker's next try reaches a new leader."""
+    for kind in ("python", "typescript", "isolated"):
+        nodes = Cluster(3, flags=FLAGS, workers=False)
+        leader = nodes.leader(WAIT_S)
+        proxy = HttpProxy(next(node.port for node in nodes.nodes if node is not leader))
+        worker = Worker(kind, CHRONOS_ADDRESS=proxy.address)
+        has_reported, send_report = proxy.hold('"result":')
+        job = sdk.Client(nodes.addresses, token="").submit(
+            sdk.JobRequest.task("echo", {"value": "plain"}, queue=worker.queue))
+        wait_for(has_reported.is_set, WAIT_S)
+        has_repeated, send_again = proxy.hold('"result":')
+        proxy.lose("reports")
+        send_report.set()
+        wait_for(has_repeated.is_set, WAIT_S)
+        c.equal(f"{kind}: the result is stored", (finished(job).state, worker.noted("hook")), ("completed", []))
+        leader.kill()
+        send_again.set()
+        poll_for(lambda: worker.noted("hook"), WAIT_S)  # pylint: disable=cell-var-from-loop
+        c.equal(f"{kind}: on_success runs once", (worker.stop(), worker.noted("hook")), (0, [job.id]))
+        for node in nodes.live():
+            node.kill()
+
+
 def test_blocking_on_success(c):
     worker = Worker("python", SUCCESS_MS="200", BLOCKED_CHECKS="3")
     jobs = worker.started("wait_once"), worker.submit("complete_and_block")
@@ -171,7 +197,7 @@ def test_python_options(c):
 
 if __name__ == "__main__":
     node_sdk.build()
-    cluster = Cluster(1, flags=("--worker.lease", "5m", "--worker.lost_after", "1h"), workers=False)
+    cluster = Cluster(1, flags=FLAGS, workers=False)
     client = sdk.Client(cluster.addresses, token="")
     checks.run(test_final_at_shutdown, test_faulty_on_success, test_hidden_programs, test_python_options,
-               test_slow_on_success, test_blocking_on_success, test_final_at_timeout)
+               test_slow_on_success, test_blocking_on_success, test_final_at_timeout, test_lost_acknowledgement)

@@ -244,15 +244,6 @@ def _key_conflict(batch_id: str, difference: str) -> ApiError:
     return error
 
 
-def _report_difference(calls: Calls, batch_id: str, difference: str, is_planner: bool, strict: bool) -> Call[None]:
-    """Raises Final in a planner that is strict or has snoozed. One that was only interrupted keeps its first batch."""
-    event = (yield from planners.event_since(calls, batch_id)) if is_planner else ""
-    if event and event != "was interrupted" and (strict or (event, difference) == ("snoozed", "other members")):
-        raise planners.conflict(batch_id, difference, event)
-    log.warning("an earlier call submitted batch %s with %s, so this call does not change it; for new work, give each "
-                "batch its own name or idempotency_key", batch_id, difference)
-
-
 def _newest(calls: Calls, job_id: str) -> Call[str]:
     """Returns the id of the job's last manual retry, or else its own id."""
     while retry := (yield from calls.get(job_id)).raw["retried_as"]:
@@ -323,11 +314,10 @@ def _recorded(subject: object, submitted: Submitted) -> Submitted:
 
 
 def submit(calls: Calls, requests: Sequence[JobRequest[Any]], has_callback: bool, name: str, key: str | None,
-           planner_id: str | None, strict: bool, parent: dict[str, Any] | None, *,
-           is_key_derived: bool = False) -> Call[Submitted]:
+           planner_id: str | None, parent: dict[str, Any] | None, *, is_key_derived: bool = False) -> Call[Submitted]:
     """Submits a batch. If `has_callback` is true, the last request is the callback.
 
-    `is_key_derived` is true if `key` comes from the SDK, and not from the user.
+    `is_key_derived` is true if `key` identifies the row of an outbox or its content, and is not from the user.
     """
     members, callback = (requests[:-1], requests[-1]) if has_callback else (requests, None)
     _check(members, callback)
@@ -344,9 +334,11 @@ def submit(calls: Calls, requests: Sequence[JobRequest[Any]], has_callback: bool
             break
         key = f"{key} {batch_id}"
     if difference:  # This comes last, so that the members of the earlier call have their callback in any case.
-        if not (planner_id or is_key_derived):
+        if planner_id:
+            raise planners.conflict(batch_id, difference)
+        if not is_key_derived:
             raise _key_conflict(submitted.batch_id, difference)
-        yield from _report_difference(calls, batch_id, difference, bool(planner_id), strict)
+        log.warning("an earlier call submitted batch %s with %s, so this call does not change it", batch_id, difference)
     return _recorded(subject, submitted)
 
 

@@ -19,7 +19,7 @@ from .._common.jobs import (Handle, JobInfo, JobRequest, State, WaitReason, awai
                             replaced_key, with_bulk_key)
 from .._common.runs import RunInfo, Step
 from .._common.schedules import Namespace, Overlap, ScheduleChanges, ScheduleInfo, ScheduleRequest
-from .._handler.children import Linking, linking, parent_of
+from .._handler.children import linked, parent_of
 from .._handler.context import Final
 from .._handler.hooks import Middleware, submitting
 from .._handler.types import ResultTypes
@@ -53,11 +53,10 @@ def _handle(make: Callable[..., J], client: object, request: JobRequest[Any], re
     return job
 
 
-def _handles(call: Linking, results: list[dict[str, Any] | ApiError], make: Callable[..., J],
+def _handles(requests: Sequence[JobRequest[Any]], results: list[dict[str, Any] | ApiError], make: Callable[..., J],
              client: object) -> list[J]:
     jobs = [r if isinstance(r, ApiError) else _handle(make, client, request, r)
-            for request, r in zip(call.requests, results)]
-    call.failed = [i for i, result in enumerate(results) if isinstance(result, ApiError)]
+            for request, r in zip(requests, results)]
     if errors := [job for job in jobs if isinstance(job, ApiError)]:
         is_value_error = any(isinstance(error.__cause__, STORED_JSON_ERRORS) for error in errors)
         raise (BatchValueError if is_value_error else BatchError)(jobs)
@@ -111,8 +110,8 @@ class Client:
 
     def submit(self, request: JobRequest[R]) -> Job[R]:
         """Submits a job, and returns when a majority of the nodes has stored it."""
-        with submitting(self._middleware, [request]) as prepared, linking(self._calls.recorder, prepared) as call:
-            response, call.failed = self._run(self._calls.submit(call.requests[0])), ()
+        with submitting(self._middleware, [request]) as prepared:
+            response = self._run(self._calls.submit(*linked(self._calls.recorder, prepared)))
         return _handle(Job, self, request, response)
 
     def submit_many(self, requests: Iterable[JobRequest[R]], *, idempotency_key: str | None = None,
@@ -124,9 +123,9 @@ class Client:
         idempotency keys. For 24 hours, a call with the same `idempotency_key` and requests returns the same jobs.
         """
         key = qualified(self._prefix, idempotency_key)
-        with submitting(self._middleware, with_bulk_key(requests, key)) as prepared, \
-                linking(self._calls.recorder, prepared) as call:
-            return _handles(call, self._run(self._calls.submit_many(call.requests, partial=partial)), Job, self)
+        with submitting(self._middleware, with_bulk_key(requests, key)) as prepared:
+            results = self._run(self._calls.submit_many(linked(self._calls.recorder, prepared), partial=partial))
+            return _handles(prepared, results, Job, self)
 
     def submit_batch(self, members: Iterable[JobRequest[Any]], callback: JobRequest[R] | None = None, *,
                      name: str = "", idempotency_key: str | None = None) -> Batch[R]:
@@ -135,17 +134,14 @@ class Client:
         For 24 hours, a call with the same `idempotency_key` continues or returns the same batch. In a task, the key
         defaults to one that all retries of the job share for `name`. A batch that was left incomplete with other
         members is cancelled and replaced. If a complete one has other members or another callback, the call raises
-        ApiError with ALREADY_EXISTS. With the default key, it raises Final instead if the app is strict, or if the task
-        has snoozed and the members differ. Otherwise, and always after a mere deployment or lost worker, it returns the
-        earlier batch with a warning. If a queue is full, the call waits until the client's timeout passes without
-        progress.
+        ApiError with ALREADY_EXISTS, or Final with the default key. If a queue is full, the call waits until the
+        client's timeout passes without progress.
         """
         key = qualified(self._prefix, idempotency_key)
         with _batches.planner(key, name) as planner_id, \
                 submitting(self._middleware, _batches.requests_of(members, callback)) as prepared:
             submitted = self._run(_batches.submit(
-                self._calls, prepared, bool(callback), name, key, planner_id, self._strict,
-                parent_of(self._calls.recorder)))
+                self._calls, prepared, bool(callback), name, key, planner_id, parent_of(self._calls.recorder)))
         return Batch(self, submitted, callback.decode if callback else None)
 
     def batch(self, batch_id: str | None = None) -> Batch[Any]:
@@ -506,20 +502,21 @@ class AsyncClient:
         check_request(request)
         if not (self._middleware or "unique" in request.spec or parent_of(self._calls.recorder)):
             return _handle(AsyncJob, self, request, await self._submit(request))  # The blocks below would do nothing.
-        with submitting(self._middleware, [request]) as prepared, linking(self._calls.recorder, prepared) as call:
+        with submitting(self._middleware, [request]) as prepared:
+            child, = linked(self._calls.recorder, prepared)
             async with self._in_order(_ordered_keys(prepared)) as abandoned:
-                response, call.failed = await self._submit(call.requests[0], abandoned), ()
+                response = await self._submit(child, abandoned)
         return _handle(AsyncJob, self, request, response)
 
     async def submit_many(self, requests: Iterable[JobRequest[R]], *, idempotency_key: str | None = None,
                           partial: bool = False) -> list[AsyncJob[R]]:
         """See Client.submit_many."""
         key = qualified(self._prefix, idempotency_key)
-        with submitting(self._middleware, with_bulk_key(requests, key)) as prepared, \
-                linking(self._calls.recorder, prepared) as call:
+        with submitting(self._middleware, with_bulk_key(requests, key)) as prepared:
+            children = linked(self._calls.recorder, prepared)
             async with self._in_order(_ordered_keys(prepared)):
-                results = await self._run(self._calls.submit_many(call.requests, partial=partial))
-            return _handles(call, results, AsyncJob, self)
+                results = await self._run(self._calls.submit_many(children, partial=partial))
+            return _handles(prepared, results, AsyncJob, self)
 
     async def submit_batch(self, members: Iterable[JobRequest[Any]], callback: JobRequest[R] | None = None, *,
                            name: str = "", idempotency_key: str | None = None) -> AsyncBatch[R]:
@@ -528,8 +525,7 @@ class AsyncClient:
         with _batches.planner(key, name) as planner_id, \
                 submitting(self._middleware, _batches.requests_of(members, callback)) as prepared:
             submitted = await self._run(_batches.submit(
-                self._calls, prepared, bool(callback), name, key, planner_id, self._strict,
-                parent_of(self._calls.recorder)))
+                self._calls, prepared, bool(callback), name, key, planner_id, parent_of(self._calls.recorder)))
         return AsyncBatch(self, submitted, callback.decode if callback else None)
 
     def batch(self, batch_id: str | None = None) -> AsyncBatch[Any]:

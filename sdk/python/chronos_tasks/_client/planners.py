@@ -4,7 +4,7 @@ from __future__ import annotations
 from typing import Any
 
 from .._common.errors import ApiError
-from .._handler.context import RETURNED, Final, context
+from .._handler.context import Final, context
 from .calls import Call, Calls
 
 
@@ -35,28 +35,15 @@ def first_job(calls: Calls) -> Call[str]:
                 context().origin_id)
 
 
-def event_since(calls: Calls, batch_id: str) -> Call[str]:
-    """Returns what the planner has done since it created the batch, as the predicate of a sentence."""
-    job = (yield from _read(calls, context().job_id)) if context().attempt > 1 else {}
-    created_ms = (yield from calls.get(batch_id)).raw["created_at_ms"]
-    ends = {"ATTEMPT_END_RELEASED" if (each["end"], each["message"]) == ("ATTEMPT_END_SNOOZED", RETURNED["message"])
-            else each["end"] for each in job.get("earlier_attempts", ()) if each["finished_at_ms"] >= created_ms}
-    if "ATTEMPT_END_SNOOZED" in ends:
-        return "snoozed"
-    if "ATTEMPT_END_FAILED" in ends:
-        return "failed"
-    return "was interrupted" if ends and job["created_at_ms"] <= created_ms else "was retried"
-
-
 def _subject(batch_id: str) -> str:
     return f"the task submitted batch {batch_id} with "
 
 
-def conflict(batch_id: str, difference: str, event: str) -> Final:
+def conflict(batch_id: str, difference: str) -> Final:
     job = context()
     command = f"workflow rerun {job.run_id} --from {job.step}" if job.step else f"job retry {job.job_id} --from-start"
-    return Final(f"{_subject(batch_id)}{difference} before it {event}; `chronos {command}` submits a new batch, which "
-                 "can repeat work; to prevent this error, read the items in a stage, make generated values "
+    return Final(f"{_subject(batch_id)}{difference} in an earlier attempt; `chronos {command}` submits a new batch, "
+                 "which can repeat work; to prevent this error, read the items in a stage, make generated values "
                  "repeatable, or give each batch its own name")
 
 

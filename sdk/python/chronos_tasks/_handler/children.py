@@ -1,17 +1,16 @@
 """Links the submits of a handler to its job, and recognizes a child that it returns. This module performs no I/O.
 
-The key of a submit is a hash of its place in the handler, its request, and the number of equal submits before it. The
-cluster returns the child of an earlier attempt for a known key. A key that differs by mistake repeats a child, whereas
-one that is equal by mistake loses a child. In doubt, a submit therefore gets no key.
+The key of a submit is a hash of its place in the handler and its request. The cluster returns the child of an earlier
+attempt for a known key, unless an attempt has used that key twice. A key that differs by mistake repeats a child,
+whereas one that is equal by mistake loses a child. In doubt, a submit therefore gets no key.
 """
 from __future__ import annotations
 
-import contextlib
 import hashlib
 import json
 import sys
 import threading
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
@@ -20,7 +19,6 @@ from .._common.jobs import AUTO_KEY_PREFIX, Handle, JobRequest, strings, to_json
 from .._common.release import CHILDREN_LEVEL
 from .._stages.stages import NO_PLACE, enclosing
 from .context import Context, Final, Phase, ReturnedChild, current
-from .submit_numbers import Numbers
 
 # These fields say only when a job may run or expires. A handler often computes them, so they do not identify a child.
 _TIMES = frozenset(("run_at_ms", "delay_ms", "max_delay_ms", "head_start_ms", "queue_timeout_ms", "total_timeout_ms",
@@ -62,7 +60,7 @@ def with_parent(request: JobRequest[Any], parent: Mapping[str, Any] | None) -> J
 
 
 def _may_merge(context: Context) -> bool:
-    """Returns False for a hook, for the cleanup after a stop, and in a forked process, which has its own numbers."""
+    """Returns False for a hook, for the cleanup after a stop, and in a forked process."""
     if context._phase is not Phase.HANDLING or not context._store or context.stop_reason and sys.exc_info()[1]:
         return False
     try:
@@ -123,38 +121,38 @@ def _digest(context: Context, place: object, request: JobRequest[Any], earlier: 
         return ""
 
 
-class Linking:
-    """The requests of one call with their parents. Set `failed` to the positions of those that were not submitted."""
+def _row_key(context: Context, place: object, digest: str) -> str:
+    """Returns the key of a row, which also depends on the other requests that preceded its first use at that place.
 
-    def __init__(self, requests: list[JobRequest[Any]]) -> None:
-        self.requests = requests
-        self.failed: Sequence[int] = range(len(requests))
+    The row's transaction often advances a loop, so an attempt that has stored other rows is not a repetition.
+    """
+    with _lock:
+        context._row_keys = context._row_keys or {}
+        keys = context._row_keys.setdefault(_canonical(place), {})
+        return keys.setdefault(digest, _hash([next(reversed(keys.values()), ""), digest]))
 
 
-@contextlib.contextmanager
-def linking(recorder: object, requests: list[JobRequest[Any]]) -> Iterator[Linking]:
-    """Surrounds a submit. A request that fails releases its number, so that its repetition is the same child."""
+def parents_of(recorder: object, requests: Sequence[JobRequest[Any]], *,
+               are_rows: bool = False) -> list[dict[str, Any] | None]:
+    """Returns the Parent of the API for each request of one call. `are_rows` is true if an outbox stores them."""
     if not (context := _submitter(recorder)):
-        yield Linking(requests)
-        return
+        return [None] * len(requests)
     parent, may_merge = _parent(context), _may_merge(context)
     place = context._stages.place() if context._stages else NO_PLACE
-    keys: list[str] = []
+    parents: list[dict[str, Any] | None] = []
     names: list[str] = []
     for request in requests:
         key = _digest(context, place, request, names) if may_merge else ""
-        with _lock:
-            numbers = context._submit_numbers = context._submit_numbers or Numbers()
-            keys.append(key and numbers.take(key))
-        names.append(keys[-1] or request.fields.get("idempotency_key", ""))
-    call = Linking([with_parent(request, {**parent, "key": key} if key else parent)
-                    for request, key in zip(requests, keys)])
-    try:
-        yield call
-    finally:
-        with _lock:
-            for key in filter(None, (keys[i] for i in call.failed)):
-                numbers.release(key)
+        if key and are_rows:
+            key = _row_key(context, place, key)
+        parents.append({**parent, "key": key} if key else parent)
+        names.append(key or request.fields.get("idempotency_key", ""))
+    return parents
+
+
+def linked(recorder: object, requests: list[JobRequest[Any]]) -> list[JobRequest[Any]]:
+    """Returns the requests of one call with their parents."""
+    return list(map(with_parent, requests, parents_of(recorder, requests))) if _submitter(recorder) else requests
 
 
 def returned_child(context: Context, handle: Handle) -> ReturnedChild:

@@ -22,7 +22,6 @@ from .._common.jobs import Duration, optional_time, to_ms
 from .._stages.checkpoint import ENDED, checked_name
 from .._stages.protocols import Conversion, Conversions, Store
 from .._stages.stages import Stages
-from .submit_numbers import Numbers
 
 if TYPE_CHECKING:
     from typing_extensions import ParamSpec
@@ -135,7 +134,7 @@ class Context:
 
     __slots__ = ("_assignment", "_notify", "_progress", "_phase", "_batch_names", "_is_final", "_convert_inputs",
                  "_completes_after_stop", "_has_expired", "_store", "_stages", "_types", "_is_returned",
-                 "_is_resumable", "_is_signalled", "_has_lost_program", "_read_results", "_submit_numbers", "is_async",
+                 "_is_resumable", "_is_signalled", "_has_lost_program", "_read_results", "_row_keys", "is_async",
                  "stop_reason", "__weakref__")
 
     def __init__(self, assignment: dict[str, Any], notify: Callable[[str, Any], None], is_async: bool,
@@ -149,7 +148,7 @@ class Context:
         self._convert_inputs: Callable[[Context, dict[str, Any]], dict[str, Any]] | None = None
         self._read_results: Callable[[Context, bool], None] | None = None
         self._batch_names: set[str] = set()
-        self._submit_numbers: Numbers | None = None
+        self._row_keys: dict[str, dict[str, str]] | None = None  # The keys of outbox rows, by place and request.
         self._completes_after_stop = completes_after_stop
         self._store: Store | None = None  # It is None if the attempt has ended before this context was created.
         self._stages: Stages | None = None

@@ -21,7 +21,7 @@ from .._common import repeated_start
 from .._common.errors import ApiError, BatchError, BatchTypeError, BatchValueError
 from .._common.jobs import JobRequest, qualified, strings, to_json, unique_key, with_bulk_key
 from .._common.validate import validate
-from .._handler.children import content_digest, parent_of, with_parent, without_order
+from .._handler.children import content_digest, parent_of, parents_of, with_parent, without_order
 from .._handler.context import context
 from .._handler.hooks import submitting
 from ..outbox._rows import storable
@@ -98,16 +98,15 @@ def _checked_link(request: JobRequest[Any], position: int) -> JobRequest[Any]:
     return JobRequest(request.spec, _checked(JobRequest({**request.spec, "after": ids}, request.fields)).fields)
 
 
-def _parent(app: App) -> dict[str, Any] | None:
-    """Returns the parent of a row. It has no key, because each row stands for a committed change."""
-    return parent_of(app.client._calls.recorder)
+def _parents(app: App, requests: Sequence[JobRequest[Any]]) -> list[dict[str, Any] | None]:
+    return parents_of(app.client._calls.recorder, requests, are_rows=True)
 
 
 def _store_job(app: App, transactions: Sequence[Any], request: JobRequest[Any],
                check: Callable[[JobRequest[Any]], JobRequest[Any]] = _checked) -> Deferred:
     with submitting(app._hooks.around_submit, [request]) as (prepared,):
         check_thread([prepared.fields.get("idempotency_key")])
-        content = job_content(app, with_parent(check(prepared), _parent(app)))
+        content = job_content(app, with_parent(check(prepared), _parents(app, [prepared])[0]))
         return Deferred(app, transactions, [(content, unique_key(prepared))])
 
 
@@ -127,9 +126,9 @@ def _store_many(app: App, transactions: Sequence[Any], requests: Iterable[JobReq
         valid: dict[int, JobRequest[Any]] = {}
         results: dict[int, Any] = {}
         kind = BatchError
-        for i, request in enumerate(prepared):
+        for i, (request, parent) in enumerate(zip(prepared, _parents(app, prepared))):
             try:
-                valid[i] = with_parent(_checked_link(request, i), _parent(app))
+                valid[i] = with_parent(_checked_link(request, i), parent)
             except ApiError as error:
                 results[i] = error
             except (TypeError, ValueError, RecursionError) as error:
@@ -164,13 +163,14 @@ def _store_batch(app: App, transactions: Sequence[Any], members: Iterable[JobReq
         jobs = [_rows.job(_checked(member)) for member in own]
         if last:
             jobs.append(_rows.job(JobRequest(last.spec, _checked(batches._after(_VALID_ID, last, {})).fields)))
+        parent = parent_of(app.client._calls.recorder)
         if planner_id:  # A retry of the task repeats an equal batch. Nothing could report a different one to it.
-            digest = (without_order(content_digest(own, last)) if _parent(app)
+            digest = (without_order(content_digest(own, last)) if parent
                       else hashlib.sha256(to_json([job["spec"] for job in jobs])).hexdigest())
             key = f"job {context().origin_id} {name} {digest}"
         return Deferred(app, transactions, [({"call": "submit_batch", "jobs": jobs, "has_callback": bool(callback),
                                               "name": name, "key": key, "has_own_key": bool(key) and not planner_id,
-                                              "parent": _parent(app)}, "")])
+                                              "parent": parent}, "")])
 
 
 def _store_trigger(app: App, transactions: Sequence[Any], name: str, params: Params | None, ignore_overlap: bool,

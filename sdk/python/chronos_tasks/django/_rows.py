@@ -106,7 +106,7 @@ def perform(calls: Calls, text: str, row_key: str | None) -> Call[Outcome]:
         return (yield from _submit_list(calls, requests))
     if content["call"] != "submit_batch":
         raise ValueError(f"the call {content['call']!r} is unknown")
-    batch = yield from batches.submit(calls, requests, content["has_callback"], content["name"], key, None, False,
+    batch = yield from batches.submit(calls, requests, content["has_callback"], content["name"], key, None,
                                       content.get("parent"), is_key_derived=not content.get("has_own_key"))
     return {"job_id": batch.batch_id, "existing": batch.existing, "batch": batch}
 

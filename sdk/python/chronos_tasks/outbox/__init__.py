@@ -13,7 +13,7 @@ from .._common.drivers import Driver, connect, finish, is_engine
 from .._common.errors import ChronosError
 from .._common.jobs import JobRequest
 from .._common.log import log
-from .._handler.children import parent_of, with_parent
+from .._handler.children import parents_of, with_parent
 from .._handler.hooks import submitting
 from .._handler.logs import configure_default
 from ._relay import DATABASE_TIMEOUT, Pause, Relay, check_primary, limits
@@ -89,8 +89,8 @@ class Outbox:
         if repeated_start.is_active():
             return
         with submitting(self._app._hooks.around_submit, list(requests)) as prepared:
-            parent = parent_of(self._app.client._calls.recorder)
-            checked = [with_parent(storable(request), parent) for request in prepared]
+            parents = parents_of(self._app.client._calls.recorder, prepared, are_rows=True)
+            checked = list(map(with_parent, map(storable, prepared), parents))
             check_thread(request.fields.get("idempotency_key") for request in prepared)
             await PostgresTable(self._table, driver.query).insert(checked)
 

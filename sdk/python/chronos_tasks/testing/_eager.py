@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import base64
 import contextlib
+import dataclasses
 import functools
 import inspect
 import json
@@ -140,6 +141,16 @@ def _policy_delay_ms(job: Job) -> float:
                      policy.get("max_delay_ms") or max(first_ms, 300_000)))
 
 
+@dataclasses.dataclass
+class _Child:
+    """The job that a key of a parent stands for."""
+
+    job: Job
+    attempt: tuple[str, int]  # The last attempt that has used the key.
+    is_received: bool = False  # It is true if that use created no job.
+    is_ambiguous: bool = False  # It is true if an attempt has used the key twice.
+
+
 class Runner(Recorder):
     """Runs the app's own tasks for one block of eager(). Other jobs stay pending."""
 
@@ -156,7 +167,7 @@ class Runner(Recorder):
         self._early: set[str] = set()  # These jobs have a delay, and the application has not read them.
         self._nested_ms: dict[str, float] = {}  # The time that each running attempt has spent in other jobs.
         self._skipped_ms: dict[str, float] = {}  # The sum of the delays between the attempts of each job.
-        self._children: dict[str, dict[tuple[str, str], Job]] = {}  # The children of each job, by queue and key.
+        self._children: dict[str, dict[tuple[str, str], _Child]] = {}  # The children of each job, by queue and key.
 
     def _differs(self, difference: str) -> None:
         self._differences.append(f"eager() differs from a cluster: {difference}")
@@ -222,10 +233,10 @@ class Runner(Recorder):
             self._children[new["id"]] = {} if from_start else self._kept_children(job)
         return {"code": 0, "job_id": new["id"], "existing": False}
 
-    def _kept_children(self, job: Job) -> dict[tuple[str, str], Job]:
+    def _kept_children(self, job: Job) -> dict[tuple[str, str], _Child]:
         """Returns the children that a job does not submit again after its own failure."""
         return {key: child for key, child in self._children.get(job["id"], {}).items()
-                if not child["attempt"] or child["spec"].get("max_attempts") == 1}
+                if child.is_ambiguous or not child.job["attempt"] or child.job["spec"].get("max_attempts") == 1}
 
     def _request_cancel(self, job: Job) -> None:
         if _state(job) == "pending":
@@ -270,19 +281,42 @@ class Runner(Recorder):
 
     def _accept(self, request: JobRequest[Any], earlier: Sequence[Job | ApiError]) -> Call[Job]:
         parent: Any = request.fields.get("parent", {})
-        request, place = self._checked(request), (queue_of(request), parent.get("key", ""))
+        request = self._checked(request)
         with self._lock:
-            children = self._children.setdefault(parent.get("job_id", ""), {})
-            existing = children[place]["id"] if place in children else self._existing(request)
-            job_id = existing or self._create(request, earlier)
-            if parent and not existing:
-                self._jobs[job_id]["parent_id"] = parent["job_id"]
-                if "key" in parent:
-                    children[place] = self._jobs[job_id]
+            if "key" in parent and request.fields.get("idempotency_key") not in self._keys:
+                job_id, existing = self._admit_keyed(request, earlier, parent)
+            else:
+                job_id, existing = self._admit(request, earlier, parent)
             if key := request.fields.get("idempotency_key"):
                 self._keys[key] = job_id, request.spec
         yield from self._settle()
-        return {"job_id": job_id, "existing": bool(existing)}
+        return {"job_id": job_id, "existing": existing}
+
+    def _admit(self, request: JobRequest[Any], earlier: Sequence[Job | ApiError], parent: Any) -> tuple[str, bool]:
+        """Returns the id of the request's job, and True if that job already existed."""
+        if existing := self._existing(request):
+            return existing, True
+        job_id = self._create(request, earlier)
+        self._jobs[job_id]["parent_id"] = parent.get("job_id", "")
+        return job_id, False
+
+    def _admit_keyed(self, request: JobRequest[Any], earlier: Sequence[Job | ApiError],
+                     parent: Any) -> tuple[str, bool]:
+        """Does the same as _admit() for a submit that can receive the child of an earlier attempt."""
+        children = self._children.setdefault(parent["job_id"], {})
+        place, attempt = (queue_of(request), parent["key"]), (parent["job_id"], parent["fencing_token"])
+        if known := children.get(place):
+            known.is_ambiguous |= known.attempt == attempt
+            if not known.is_ambiguous:
+                known.attempt, known.is_received = attempt, True
+                return known.job["id"], True
+            if known.is_received:  # That submit may have been meant for other work.
+                known.is_received = False
+                self._admit(request, earlier, parent)
+        job_id, existing = self._admit(request, earlier, parent)
+        if not (known or existing):
+            children[place] = _Child(self._jobs[job_id], attempt)
+        return job_id, existing
 
     def _existing(self, request: JobRequest[Any]) -> str:
         """Returns the id of the job that has the request's idempotency key or holds its unique key, or ""."""

@@ -335,17 +335,8 @@ export class BatchSubmit {
         const message = `the idempotency key was used for batch ${batch.id} with ${difference}; for new work, pass another idempotencyKey`;
         throw new ChronosError('ALREADY_EXISTS', message, '', 409, '', batch.id);
       }
-      if (await planner.hasReported(id)) {
-        this.key += ` ${id}`;
-        continue;
-      }
-      // A planner that was only interrupted keeps its first batch.
-      const event = await planner.eventSince(id);
-      const fails = this.client.schemas.isStrict || (event === 'snoozed' && difference === 'other members');
-      if (event !== 'was interrupted' && fails) throw planner.conflict(id, difference, event);
-      const problem = `an earlier call submitted batch ${id} with ${difference}, so this call does not change it`;
-      process.emitWarning(`chronos: ${problem}; for new work, give each batch its own name or idempotencyKey`);
-      return batch;
+      if (!(await planner.hasReported(id))) throw planner.conflict(id, difference);
+      this.key += ` ${id}`;
     }
   }
 

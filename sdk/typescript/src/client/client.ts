@@ -140,9 +140,8 @@ export class Client {
    * Submits up to 100,000 jobs as a batch, and a callback that runs when they have all completed. In a task, the
    * idempotency key defaults to one that all retries of the job share for `name`. A repeated call cancels and replaces
    * a batch that was left incomplete with other members. If a complete one has other members or another callback, the
-   * call throws ALREADY_EXISTS. With the default key, it throws Final instead if the app is strict, or if the task has snoozed
-   * and the members differ. Otherwise, and always after a mere deployment or lost worker, it returns the earlier batch with
-   * a warning. If a queue is full, the call waits until the call timeout passes without progress.
+   * call throws ALREADY_EXISTS, or Final with the default key. If a queue is full, the call waits until the call timeout
+   * passes without progress.
    */
   async submitBatch<Result = unknown>(
     members: Iterable<JobRequest>,

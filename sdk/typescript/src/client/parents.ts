@@ -1,7 +1,7 @@
 // Links the submits of a handler to its job.
 //
-// The key of a submit is a hash of its place in the handler, its request, and the number of equal submits before it. The cluster
-// returns the child of an earlier attempt for a known key. A key that differs by mistake repeats a child, whereas one that is
+// The key of a submit is a hash of its place in the handler and its request. The cluster returns the child of an earlier attempt
+// for a known key, unless an attempt has used that key twice. A key that differs by mistake repeats a child, whereas one that is
 // equal by mistake loses a child. In doubt, a submit therefore gets no key.
 import { createHash } from 'node:crypto';
 import { sharedByCopies } from '../common/copies';
@@ -13,15 +13,15 @@ import { AUTO_KEY_PREFIX } from './submitter';
 
 type Fields = Record<string, unknown>;
 
-/** The numbers of an attempt's equal submits. */
-interface Numbers {
-  count: number;
-  released: number[];
+/** The keys of the rows that an attempt has stored at one place, by the hashes of their submits. */
+interface RowKeys {
+  byDigest: Map<string, string>;
+  newest: string;
 }
 
 /** @internal The options of each task's definition. They do not identify a child, because a deployment can change them. */
 export const declaredByTask = sharedByCopies('declaredByTask', () => new Map<string | undefined, JobOptions>());
-const numbersByAttempt = sharedByCopies('submitNumbers', () => new WeakMap<CurrentAttempt, Map<string, Numbers>>());
+const rowKeysByAttempt = sharedByCopies('rowKeys', () => new WeakMap<CurrentAttempt, Map<string, RowKeys>>());
 
 /** These fields say only when a job may run or expires. A handler often computes them, so they do not identify a child. */
 const TIMES = new Set(['runAtMs', 'delayMs', 'maxDelayMs', 'headStartMs', 'queueTimeoutMs', 'totalTimeoutMs']);
@@ -69,12 +69,6 @@ function parentField({ context }: CurrentAttempt, job: JobRequest, key = ''): st
   return job.inBatch ? '' : `,"parent":{"job_id":"${context.jobId}","fencing_token":${context.fencingToken}${key && `,"key":"${key}"`}}`;
 }
 
-/** @internal Returns the text to append to the row of an outbox. It has no key, because each row stands for a committed change. */
-export function parentOfRow(connection: Connection, job: JobRequest): string {
-  const attempt = linkedAttempt(connection);
-  return attempt ? parentField(attempt, job) : '';
-}
-
 /** @internal Returns "CONTENT-ORDER", which are two hashes of a handler's batch. Returns "" for another caller, or if a job is not JSON. */
 export function contentDigest(connection: Connection, members: readonly JobRequest[], callback: JobRequest | undefined): string {
   if (!linkedAttempt(connection)) return '';
@@ -86,61 +80,45 @@ export function contentDigest(connection: Connection, members: readonly JobReque
   }
 }
 
-/** @internal The parents of the jobs of one call. */
-export class Parents {
-  /** The text to append to each submit. */
-  readonly fields: string[] = [];
-  /** The key of each submit, or else its own idempotency key. */
-  private readonly names: (string | undefined)[] = [];
-  private readonly taken: ([Numbers, number] | undefined)[] = [];
-
-  private constructor(
-    private readonly attempt: CurrentAttempt,
-    jobs: readonly JobRequest[],
-  ) {
-    const place = attempt.placeOfSubmit();
-    const all = numbersByAttempt.get(attempt) ?? new Map<string, Numbers>();
-    numbersByAttempt.set(attempt, all);
-    jobs.forEach((job, i) => {
-      const digest = place && !job.inBatch && this.digest(place, job);
-      let key;
-      if (digest) {
-        const numbers = all.get(digest) ?? { count: 0, released: [] };
-        const number = numbers.released.pop() ?? ++numbers.count;
-        all.set(digest, numbers);
-        this.taken[i] = [numbers, number];
-        key = `${digest}-${number}`;
-      }
-      this.names.push(key ?? job.idempotencyKey);
-      this.fields.push(parentField(attempt, job, key));
-    });
-  }
-
-  /** Numbers the jobs. Returns undefined unless the caller is a handler whose submits have a parent. */
-  static of(connection: Connection, jobs: readonly JobRequest[]): Parents | undefined {
-    const attempt = linkedAttempt(connection);
-    return attempt && new Parents(attempt, jobs);
-  }
-
-  /** Releases the number of a job whose submit has failed, so that its repetition is the same child. */
-  release(position: number): void {
-    const [numbers, number = 0] = this.taken[position] ?? [];
-    numbers?.released.splice(numbers.released.findLastIndex((other) => other > number) + 1, 0, number);
-  }
-
-  /** Returns the hash of a submit, or undefined if it must not be merged. */
-  private digest(place: unknown, job: JobRequest): string | undefined {
-    try {
-      if (job.idempotencyKey && !job.idempotencyKey.startsWith(AUTO_KEY_PREFIX)) return undefined;
-      const identity = [place, specified(job)];
-      if (usesPositions(job)) {
-        // After a failure, the upstream jobs are new, and need a new dependent.
-        const { jobId, failures } = this.attempt.context;
-        identity.push(job.after?.map((link) => link.startsWith('#') && this.names[Number(link.slice(1))]), jobId, failures);
-      }
-      return hash(identity);
-    } catch {
-      return undefined; // The submit reports the problem.
+/** Returns the hash of a submit, or undefined if it must not be merged. `earlier` identifies the jobs before it in the same call. */
+function digestOf(attempt: CurrentAttempt, place: unknown, job: JobRequest, earlier: readonly (string | undefined)[]): string | undefined {
+  try {
+    if (job.inBatch || (job.idempotencyKey && !job.idempotencyKey.startsWith(AUTO_KEY_PREFIX))) return undefined;
+    const identity = [place, specified(job)];
+    if (usesPositions(job)) {
+      // After a failure, the upstream jobs are new, and need a new dependent.
+      const { jobId, failures } = attempt.context;
+      identity.push(job.after?.map((link) => link.startsWith('#') && earlier[Number(link.slice(1))]), jobId, failures);
     }
+    return hash(identity);
+  } catch {
+    return undefined; // The submit reports the problem.
   }
+}
+
+/**
+ * Returns the key of a row, which also depends on the other requests that preceded its first use at that place. The row's
+ * transaction often advances a loop, so an attempt that has stored other rows is not a repetition.
+ */
+function rowKey(attempt: CurrentAttempt, place: unknown, digest: string): string {
+  const places = rowKeysByAttempt.get(attempt) ?? new Map<string, RowKeys>();
+  const keys = places.get(reencode(place)) ?? { byDigest: new Map<string, string>(), newest: '' };
+  rowKeysByAttempt.set(attempt, places.set(reencode(place), keys));
+  const key = keys.byDigest.get(digest) ?? (keys.newest = hash([keys.newest, digest]));
+  keys.byDigest.set(digest, key);
+  return key;
+}
+
+/** @internal Returns the text to append to each submit of one call, or undefined unless the caller is a handler with children. */
+export function parentFields(connection: Connection, jobs: readonly JobRequest[], { areRows = false } = {}): string[] | undefined {
+  const attempt = linkedAttempt(connection);
+  if (!attempt) return undefined;
+  const place = attempt.placeOfSubmit();
+  const names: (string | undefined)[] = [];
+  return jobs.map((job) => {
+    const digest = place && digestOf(attempt, place, job, names);
+    const key = digest && areRows ? rowKey(attempt, place, digest) : digest;
+    names.push(key ?? job.idempotencyKey);
+    return parentField(attempt, job, key);
+  });
 }

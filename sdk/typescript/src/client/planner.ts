@@ -1,5 +1,5 @@
 // The history of a planner, which is a job whose batch has a key that is derived from it.
-import { type Context, RETURNED_MESSAGE } from '../common/context';
+import type { Context } from '../common/context';
 import { Final, hasCode } from '../common/errors';
 import type * as api from '../common/schema';
 import type { JobCalls } from './job';
@@ -21,21 +21,11 @@ export class Planner {
     return jobs.find((_, i) => jobs[i + 1]?.childId)?.id ?? this.context.originId;
   }
 
-  /** Returns what the planner has done since it created the batch, as the predicate of a sentence. */
-  async eventSince(batchId: string): Promise<'snoozed' | 'failed' | 'was interrupted' | 'was retried'> {
-    const job = this.context.attempt > 1 ? await this.read(this.context.jobId) : undefined;
-    const { createdAtMs } = await this.client.info(batchId);
-    const attempts = job?.earlierAttempts.filter(({ finishedAtMs }) => finishedAtMs >= createdAtMs) ?? [];
-    if (attempts.some(({ end, message }) => end === 'ATTEMPT_END_SNOOZED' && message !== RETURNED_MESSAGE)) return 'snoozed';
-    if (attempts.some(({ end }) => end === 'ATTEMPT_END_FAILED')) return 'failed';
-    return job && attempts.length > 0 && job.createdAtMs <= createdAtMs ? 'was interrupted' : 'was retried';
-  }
-
-  conflict(batchId: string, difference: string, event: string): Final {
+  conflict(batchId: string, difference: string): Final {
     const { jobId, runId, step } = this.context;
     const command = step ? `workflow rerun ${runId} --from ${step}` : `job retry ${jobId} --from-start`;
     return new Final(
-      `${subject(batchId)}${difference} before it ${event}; \`chronos ${command}\` submits a new batch, which can repeat work; ` +
+      `${subject(batchId)}${difference} in an earlier attempt; \`chronos ${command}\` submits a new batch, which can repeat work; ` +
         'to prevent this error, read the items in a stage, make generated values repeatable, or give each batch its own name',
     );
   }

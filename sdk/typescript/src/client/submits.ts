@@ -12,7 +12,7 @@ import { warnOnce } from '../common/warnings';
 import { type Connection, LAST_RESPONSE_MS } from './connection';
 import type { Encoder } from './encoder';
 import { Job, type JobCalls } from './job';
-import { Parents } from './parents';
+import { parentFields } from './parents';
 import { isFinished } from './streams';
 import { type Accepted, conflictingJob, type Submitted, Submitter } from './submitter';
 import { jobPath, type RawJob, type Waits } from './waits';
@@ -114,18 +114,13 @@ export class Submits {
   /** Submits one job inside the middleware. */
   one<Result>(job: JobRequest, deadline: number): Promise<Job<Result>> {
     return this.around([this.needsPreparation(job) ? snapshot(job) : job], async ([request = job]) => {
-      const [key, parents] = [orderedKey(request), Parents.of(this.connection, [request])];
-      try {
-        const prepared = key ? this.#inOrder(this.encoder.prepare(request)) : this.encoder.prepare(request);
-        const submit = (typeof prepared === 'string' ? prepared : await prepared) + (parents?.fields[0] ?? '');
-        // The job must not share a request if positions would then name unrelated jobs, or if it has less time.
-        const alone = usesPositions(request) || deadline < this.connection.deadline() - LAST_RESPONSE_MS;
-        const result = await this.#submit(submit, alone, deadline, key);
-        return this.handle(warned(request, this.#mayRepeat(request, result) ? await this.#repeat(request, result) : result));
-      } catch (error) {
-        parents?.release(0);
-        throw error;
-      }
+      const [key, parent] = [orderedKey(request), parentFields(this.connection, [request])?.[0] ?? ''];
+      const prepared = key ? this.#inOrder(this.encoder.prepare(request)) : this.encoder.prepare(request);
+      const submit = (typeof prepared === 'string' ? prepared : await prepared) + parent;
+      // The job must not share a request if positions would then name unrelated jobs, or if it has less time.
+      const alone = usesPositions(request) || deadline < this.connection.deadline() - LAST_RESPONSE_MS;
+      const result = await this.#submit(submit, alone, deadline, key);
+      return this.handle(warned(request, this.#mayRepeat(request, result) ? await this.#repeat(request, result) : result));
     });
   }
 
@@ -143,12 +138,12 @@ export class Submits {
     }
   }
 
-  async #prepareAll(jobs: JobRequest[], parents: Parents | undefined): Promise<(string | ChronosError)[]> {
+  async #prepareAll(jobs: JobRequest[], parents: string[] | undefined): Promise<(string | ChronosError)[]> {
     const prepared: (string | ChronosError)[] = [];
     for (const job of jobs) {
       try {
         const submit = this.encoder.prepare(job);
-        prepared.push((typeof submit === 'string' ? submit : await submit) + (parents?.fields[prepared.length] ?? ''));
+        prepared.push((typeof submit === 'string' ? submit : await submit) + (parents?.[prepared.length] ?? ''));
       } catch (error) {
         prepared.push(error instanceof ChronosError ? error : new ChronosError('INVALID_ARGUMENT', String(error)));
       }
@@ -158,12 +153,10 @@ export class Submits {
 
   /** Returns a job or an error for each request. Unless `partial` is true, all requests must be JSON. */
   async all(jobs: JobRequest[], options: { isOrdered?: boolean; partial?: boolean }): Promise<Submitted[]> {
-    const parents = Parents.of(this.connection, jobs);
-    const results = await this.#sendAll(jobs, parents, options);
+    const results = await this.#sendAll(jobs, parentFields(this.connection, jobs), options);
     let repeats: Promise<unknown>[] = [];
     for (let i = 0, job; (job = jobs[i]); i++) {
       const result = results[i];
-      if (result instanceof ChronosError) parents?.release(i);
       if (this.#mayRepeat(job, result)) repeats.push(this.#repeat(job, result).then((again) => (results[i] = again)));
       else if (result) warned(job, result);
       if (repeats.length === REPEATS_MAX) repeats = await Promise.all(repeats).then(() => []);
@@ -172,7 +165,7 @@ export class Submits {
     return results;
   }
 
-  async #sendAll(jobs: JobRequest[], parents: Parents | undefined, { isOrdered = false, partial = true }): Promise<Submitted[]> {
+  async #sendAll(jobs: JobRequest[], parents: string[] | undefined, { isOrdered = false, partial = true }): Promise<Submitted[]> {
     const takesTurns = jobs.some(orderedKey);
     const prepared = await (takesTurns ? this.#inOrder(this.#prepareAll(jobs, parents)) : this.#prepareAll(jobs, parents));
     if (!partial && jobs.some((job, i) => prepared[i] instanceof ChronosError && !isEncodable(job))) {

@@ -1,6 +1,6 @@
 // A transactional outbox for PostgreSQL: a job is submitted if and only if its transaction commits.
 import type { App } from '../app';
-import { parentOfRow } from '../client/parents';
+import { parentFields } from '../client/parents';
 import { ChronosError } from '../common/errors';
 import { decode, reencode } from '../common/json';
 import { script } from '../common/repeated-start';
@@ -65,8 +65,9 @@ export class Outbox {
     // This statement is sent before the first await. If the caller does not wait, its ROLLBACK can precede the INSERT.
     const transaction = jobs.length > 0 ? await table.transaction() : undefined;
     await submits.around(copies, async (requests) => {
+      const parents = parentFields(this.#app.client.connection, requests, { areRows: true });
       const rows = [];
-      for (const request of requests) rows.push(this.#rowOf((await encoder.prepare(request)) + parentOfRow(this.#app.client.connection, request)));
+      for (const [i, request] of requests.entries()) rows.push(this.#rowOf((await encoder.prepare(request)) + (parents?.[i] ?? '')));
       await table.insert(rows, transaction);
     });
   }

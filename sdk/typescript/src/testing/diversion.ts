@@ -15,6 +15,7 @@ export const TEST_ID = 'jtest';
 
 export interface Parent {
   jobId: string;
+  fencingToken: number;
   key?: string;
 }
 

@@ -27,6 +27,17 @@ const isCompleted = (job: Job): boolean => job.state === 'JOB_STATE_COMPLETED';
 const isFinished = (job: Job): boolean => job.state !== 'JOB_STATE_PENDING' && job.state !== 'JOB_STATE_RUNNING';
 const isUnsuccessful = (job: Job): boolean => isFinished(job) && !isCompleted(job);
 
+/** The job that a key of a parent stands for. */
+interface Child {
+  job: Job;
+  /** The last attempt that has used the key. */
+  attempt: string;
+  /** This is true if that use created no job. */
+  isReceived: boolean;
+  /** This is true if an attempt has used the key twice. */
+  isAmbiguous: boolean;
+}
+
 function newJob(id: string, spec: JobRequest): Job {
   const fields = { attempt: 0, failures: 0, failureReason: 'FAILURE_REASON_UNSPECIFIED', failureMessage: '', position: 0 };
   const history = { createdAtMs: Date.now(), earlierAttempts: [], lastError: '', replacedBy: '', retryOf: '', retriedAs: '', parentId: '', childId: '' };
@@ -73,7 +84,7 @@ export class EagerCluster implements Destination {
   readonly differences: string[] = [];
   private readonly members = new Map<string, Job[]>();
   /** The children of each job, by queue and key. */
-  private readonly children = new Map<string | undefined, Map<string, Job>>();
+  private readonly children = new Map<string | undefined, Map<string, Child>>();
   private readonly byIdempotencyKey = new Map<string | undefined, { id: string; spec: JobRequest }>();
   /** The unfinished jobs and the last job of each unique key, oldest first. */
   private readonly byUniqueKey = new Map<string | undefined, Job[]>();
@@ -102,16 +113,23 @@ export class EagerCluster implements Destination {
     if (known && !isDeepStrictEqual(known.spec, spec)) {
       return new ChronosError('ALREADY_EXISTS', 'the idempotency key was used with a different request', '', 409, '', known.id);
     }
-    const [siblings, place] = [this.children.get(parent?.jobId), `${spec.queue ?? ''} ${parent?.key ?? ''}`];
-    const existing = known ?? siblings?.get(place) ?? this.conflict(spec);
+    const [siblings, place] = [this.children.get(parent?.jobId) ?? new Map<string, Child>(), `${spec.queue ?? ''} ${parent?.key ?? ''}`];
+    const [child, attempt] = [known ? undefined : siblings.get(place), `${parent?.jobId ?? ''} ${parent?.fencingToken ?? 0}`];
+    if (child) child.isAmbiguous ||= child.attempt === attempt;
+    if (child?.isAmbiguous && child.isReceived) {
+      child.isReceived = false; // That submit may have been meant for other work.
+      await this.submit({ ...request, idempotencyKey: undefined }, earlier, parent);
+    }
+    const received = child?.isAmbiguous === false ? Object.assign(child, { attempt, isReceived: true }).job : undefined;
+    const existing = known ?? received ?? this.conflict(spec);
     if (existing instanceof ChronosError) return existing;
     const job = existing ? undefined : this.create(spec, earlier);
     if (job instanceof ChronosError) return job;
     const id = (existing ?? job)?.id ?? '';
-    this.byIdempotencyKey.set(idempotencyKey, { id, spec });
+    if (idempotencyKey) this.byIdempotencyKey.set(idempotencyKey, { id, spec });
     if (!job) return { job_id: id, existing: true };
     job.parentId = parent?.jobId ?? '';
-    if (parent?.key) this.children.set(parent.jobId, (siblings ?? new Map<string, Job>()).set(place, job));
+    if (parent?.key && !child) this.children.set(parent.jobId, siblings.set(place, { job, attempt, isReceived: false, isAmbiguous: false }));
     await this.start(job, { traceparent, tracestate });
     return { job_id: id, existing: false };
   }
@@ -169,8 +187,9 @@ export class EagerCluster implements Destination {
   }
 
   /** Returns the children that a job does not submit again after its own failure. */
-  private keptChildren({ id }: Job): Map<string, Job> {
-    return new Map([...(this.children.get(id) ?? [])].filter(([, child]) => child.attempt === 0 || child.spec.maxAttempts === 1));
+  private keptChildren({ id }: Job): Map<string, Child> {
+    const isKept = ({ job, isAmbiguous }: Child): boolean => isAmbiguous || job.attempt === 0 || job.spec.maxAttempts === 1;
+    return new Map([...(this.children.get(id) ?? [])].filter(([, child]) => isKept(child)));
   }
 
   /** Waits for the child that a job's handler has returned, and gives the job its outcome. */
@@ -341,7 +360,7 @@ export class EagerCluster implements Destination {
         this.finish(job, failure('FAILURE_REASON_ERROR', `the task snoozed ${SNOOZES_MAX} times during eager()`));
         return;
       }
-      if (outcome !== RETURNED) this.children.set(job.id, outcome.outcome === 'failed' ? this.keptChildren(job) : new Map<string, Job>());
+      if (outcome !== RETURNED) this.children.set(job.id, outcome.outcome === 'failed' ? this.keptChildren(job) : new Map<string, Child>());
       const [end, message] = outcome.outcome === 'failed' ? ['ATTEMPT_END_FAILED', outcome.message] : ['ATTEMPT_END_SNOOZED', outcome === RETURNED ? RETURNED_MESSAGE : ''];
       job.earlierAttempts.push({ attempt: job.attempt, end, message, finishedAtMs: Date.now() } as EarlierAttempt);
       leftMs -= outcome.delayMs || (outcome.outcome === 'failed' ? policyDelayMs(job) : 0);

@@ -21,8 +21,10 @@ static int remember(struct fsm *f, struct apply *a, const struct item_submit *s,
                              .automatic = !keys_keep_jobs(f, name->key),
                              .created_at_ms = a->now_ms};
 
-    if (res->unique_held) {
-        int r = key.automatic ? 0 : jobs_note_key(f, a, seqmap_get(&f->jobs, res->job_seq));
+    if (res->code == FSM_EXISTING) {
+        int r = key.automatic      ? 0
+                : res->unique_held ? jobs_note_key(f, a, seqmap_get(&f->jobs, res->job_seq))
+                                   : children_note_key(f, a, res->job_seq);
 
         if (r < 0)
             return r;
@@ -63,13 +65,9 @@ static int submit(struct fsm *f, struct apply *a, const struct item_submit *s,
         retention_note_key(f, a, &x.job);
     else if (name->key.len > 0)
         retention_note_automatic_key(f, a, &x.job);
-    if (s->parent.len > 0 && f->feature_level >= FSM_CHILDREN_LEVEL) {
-        r = children_admit(f, a, s, /* may_reuse= */ !keys_keep_jobs(f, name->key), &x, res);
-        if (res->code == FSM_EXISTING && !res->unique_held)
-            return r; /* a repeated request finds the child again */
-    } else {
-        r = batch_admit(f, a, &x, res);
-    }
+    r = s->parent.len > 0 && f->feature_level >= FSM_CHILDREN_LEVEL
+            ? children_admit(f, a, s, &x, res)
+            : batch_admit(f, a, &x, res);
     if (r < 0 || name->key.len == 0 || (res->code != FSM_OK && res->code != FSM_EXISTING))
         return r;
     return remember(f, a, s, name, res);

@@ -5,7 +5,11 @@
  * a ChildRecord, which is deleted with its child. All jobs in a chain of retries and reruns share
  * these records. A record has the fencing token of the last attempt that used it, and the parent
  * has the log indexes of its last fresh start and its last failure. Fencing tokens are log indexes
- * too, so a comparison shows what has happened to the parent since. Thread: the loop. */
+ * too, so a comparison shows what has happened to the parent since.
+ *
+ * A key that one attempt uses twice does not identify a child, and is ambiguous from then on. The
+ * node counts the uses, because the SDK cannot know which rows of an outbox have been committed.
+ * Thread: the loop. */
 #include "core/fsm/jobs/children_internal.h"
 
 #include "core/fsm/jobs/batch_internal.h"
@@ -68,6 +72,17 @@ int children_move(struct fsm *f, struct apply *a, uint64_t seq, uint64_t parent,
     family.parent = parent;
     family.is_returned = is_returned;
     return put_family(f, &rec, e, &family);
+}
+
+int children_note_key(struct fsm *f, struct apply *a, uint64_t seq) {
+    struct overlay_entry *e;
+    struct record_job rec;
+    const int r = open_job(f, a, seq, &rec, &e);
+
+    if (r < 0)
+        return r;
+    retention_note_key(f, a, &rec);
+    return store_put_flat(f, e, &record_shape_job, &rec);
 }
 
 /* ---- submits --------------------------------------------------------------------------------- */
@@ -153,8 +168,6 @@ static int reuse(struct fsm *f, struct apply *a, const struct parent *p,
     struct record_job child;
     int r;
 
-    if (known->fencing_token <= p->own.start_index)
-        return 0;
     r = known->more_jobs > 0 ? 0 : jobs_latest_retry(f, a, &seq, &state);
     if (r == 0)
         r = jobs_peek(f, seq, &child);
@@ -182,28 +195,59 @@ static int note_children(struct fsm *f, struct apply *a, uint64_t parent) {
     return put_family(f, &rec, e, &family);
 }
 
+/* Creates a job for @x if the rules allow it, and makes it the child in @known. */
+static int create(struct fsm *f, struct apply *a, struct admission x, struct record_child *known,
+                  struct fsm_result *res) {
+    const int r = batch_admit(f, a, &x, res);
+
+    if (r == 0 && res->code == FSM_OK) {
+        known->job_seq = res->job_seq;
+        known->more_jobs = res->more_jobs;
+        known->is_received = false;
+    }
+    return r;
+}
+
+/* Returns true if the attempt @token may have used the key of @known before. The row of an outbox
+ * can arrive after the submits of a later attempt. */
+static bool has_used(const struct record_child *known, uint64_t token) {
+    return token == known->fencing_token || (token < known->fencing_token && known->is_received);
+}
+
 /* Creates the child, or finds the one of an earlier attempt. */
-static int admit_keyed(struct fsm *f, struct apply *a, const struct parent *p, struct admission *x,
-                       struct fsm_result *res) {
+static int admit_keyed(struct fsm *f, struct apply *a, const struct parent *p,
+                       const struct admission *x, struct fsm_result *res) {
+    const uint64_t token = p->named.fencing_token;
     uint8_t key[KEY_BYTES];
     struct record_child known;
     struct overlay_entry *e;
     int r = store_open_flat(f, child_key(&p->child, key), &record_shape_child, &known, &e);
 
-    if (r == 0)
-        r = reuse(f, a, p, &known, res);
-    if (r == 0 && res->code == FSM_OK)
-        r = batch_admit(f, a, x, res);
-    if (r < 0 || res->unique_held || (res->code != FSM_OK && res->code != FSM_EXISTING))
+    if (r < 0)
         return r;
-    if (res->code == FSM_OK)
-        known = (struct record_child){.job_seq = res->job_seq, .more_jobs = res->more_jobs};
-    known.fencing_token = MAX(known.fencing_token, p->named.fencing_token);
+    if (known.fencing_token <= p->own.start_index)
+        known = (struct record_child){};
+    known.is_ambiguous |= has_used(&known, token);
+    if (known.job_seq > 0 && !known.is_ambiguous)
+        r = reuse(f, a, p, &known, res);
+    else if (known.is_received) /* that submit may have been meant for other work */
+        r = create(f, a, *x, &known, &(struct fsm_result){.code = FSM_OK});
+    if (r == 0 && res->code == FSM_EXISTING)
+        known.is_received = true;
+    else if (r == 0)
+        r = create(f, a, *x, &known, res);
+    if (r < 0 || !(res->code == FSM_OK || known.is_ambiguous ||
+                   (res->code == FSM_EXISTING && !res->unique_held)))
+        return r;
+    known.fencing_token = MAX(known.fencing_token, token);
     return store_put_flat(f, e, &record_shape_child, &known);
 }
 
-int children_admit(struct fsm *f, struct apply *a, const struct item_submit *s, bool may_reuse,
-                   struct admission *x, struct fsm_result *res) {
+int children_admit(struct fsm *f, struct apply *a, const struct item_submit *s, struct admission *x,
+                   struct fsm_result *res) {
+    /* An idempotency key must keep all its jobs, and some of an earlier attempt's may be gone. */
+    const bool may_reuse = !s->on_each || !keys_keep_jobs(f, s->idempotency_key);
+    const uint64_t next_seq = f->next_seq;
     XXH128_canonical_t hash;
     struct parent p;
     int r = read_parent(f, s, &p);
@@ -223,7 +267,7 @@ int children_admit(struct fsm *f, struct apply *a, const struct item_submit *s, 
     r = family_set(f, &x->job, &p.child);
     if (r == 0)
         r = p.child.key.len > 0 ? admit_keyed(f, a, &p, x, res) : batch_admit(f, a, x, res);
-    if (r < 0 || res->unique_held || (res->code != FSM_OK && res->code != FSM_EXISTING))
+    if (r < 0 || (f->next_seq == next_seq && (res->code != FSM_EXISTING || res->unique_held)))
         return r;
     return p.own.has_children || p.named.is_hidden ? 0 : note_children(f, a, p.child.parent);
 }

@@ -16,10 +16,12 @@ _must_check_ static inline int family_set(struct fsm *f, struct record_job *rec,
 /* Makes the job @seq, which must exist, a child of @parent. */
 int children_move(struct fsm *f, struct apply *a, uint64_t seq, uint64_t parent,
                   bool is_returned) _must_check_;
+/* Like jobs_note_key(), for the child @seq, which may have finished. */
+int children_note_key(struct fsm *f, struct apply *a, uint64_t seq) _must_check_;
 /* Like batch_admit(), for the submit @s, which has a parent. @res gets FSM_EXISTING if an earlier
- * attempt has submitted the child. The parent's key applies only if @may_reuse is true. */
-int children_admit(struct fsm *f, struct apply *a, const struct item_submit *s, bool may_reuse,
-                   struct admission *x, struct fsm_result *res) _must_check_;
+ * attempt has submitted the child. */
+int children_admit(struct fsm *f, struct apply *a, const struct item_submit *s, struct admission *x,
+                   struct fsm_result *res) _must_check_;
 /* Gives the new job @seq the relations of the job that it repeats. If it takes over a
  * returned child, this clears rec->resumes. */
 int children_inherit(struct fsm *f, struct apply *a, uint64_t seq,

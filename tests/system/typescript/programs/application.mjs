@@ -245,7 +245,7 @@ withApp('each queue has its own concurrency, and the hooks run once', async ({ a
   assert.deepEqual(hooks, ['start', 'exit']);
 });
 
-withApp('a repeated batch with other members causes a warning, or fails a strict task', async ({ queue }) => {
+withApp('a repeated batch with other members fails its task', async ({ queue }) => {
   const plan = (options, names) => {
     const app = new App({ namespaced: false, ...options });
     const submit = () => app.client.submitBatch(names.map((name) => ({ task: { name }, queue })), undefined, { name: queue });
@@ -253,8 +253,9 @@ withApp('a repeated batch with other members causes a warning, or fails a strict
   };
   const id = await plan({ strict: false }, ['a']);
   assert.equal(await plan({}, ['a']), id);
-  for (const names of [['b'], ['a', 'b'], ['not a name']]) assert.equal(await plan({ strict: false }, names), id);
-  await warned(new RegExp(`batch ${id} with other members`));
+  for (const names of [['b'], ['a', 'b'], ['not a name']]) {
+    await assert.rejects(plan({ strict: false }, names), new RegExp(`batch ${id} with other members`));
+  }
   await assert.rejects(plan({}, ['b']), Final);
 });
 

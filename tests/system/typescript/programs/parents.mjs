@@ -39,6 +39,7 @@ class Handler {
   async batch(name, hasCallback, how = 'plain') {
     const callback = hasCallback ? this.request('a-callback', 'summary', how) : undefined;
     const added = how === 'growing' ? readFileSync(`${this.directory}/ledger`, 'ascii').split(` a-batch ${name}\n`).length - 1 : 0;
+    if (added) this.record('grown');
     const members = Array.from({ length: 2 + added }, (_, i) => this.request('a-batch', i, how));
     if (how === 'shuffled' && this.job.attempt % 2) members.reverse();
     const batch = await app.client.submitBatch(members, callback, { name });
@@ -80,6 +81,13 @@ class Handler {
         await runRound(i);
         await this.job.save({ ...this.job.saved, [place]: i + 1 });
       }
+    } else if (step.do === 'outside') {
+      for (const i of rounds) {
+        const marker = `${this.directory}/done${place.replaceAll('/', '-')}.${i}`;
+        if (existsSync(marker)) continue;
+        await runRound(i);
+        writeFileSync(marker, '');
+      }
     } else if (step.do === 'stage' || step.do === 'loop') {
       for (const i of rounds) await runRound(i);
     } else {
@@ -99,6 +107,7 @@ class Handler {
   }
 
   async run({ steps, returns }) {
+    this.record('started');
     await this.perform(steps, '', true);
     let value = 'done';
     if (returns === 'batch' || returns === 'callback') value = await this.batch('last', returns === 'callback');

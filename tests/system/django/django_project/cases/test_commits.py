@@ -22,7 +22,7 @@ from django.urls import path
 from django.utils import timezone
 from django.utils.translation import gettext_lazy
 
-from chronos_tasks import ApiError, BatchError, Client, JobRequest, Unavailable, testing
+from chronos_tasks import ApiError, BatchError, Client, JobRequest, Unavailable, context, testing
 from chronos_tasks.django import _deferred, _outbox, app, immediate_submits, submit_on_commit, submit_via_outbox
 from chronos_tasks.django.models import OutboxJob
 from probes.tasks import echo
@@ -482,6 +482,22 @@ class InTestCase(OwnQueue, TestCase):
         with testing.eager(app):
             job = plan_twice.submit()
             self.assertEqual((job.wait().attempt, len(list(job.children()))), (2, 1))
+
+    def test_interrupted_task(self):
+        @app.task
+        def store_rows(*attempts):
+            for value in attempts[context().attempt - 1]:
+                with transaction.atomic():
+                    self.submit(value.rstrip("!"))
+                    transaction.set_rollback(value.endswith("!"))
+            context().stage("first", int)
+            context().stage("second", int)
+
+        for first, second, expected in ((["a"], ["a", "b"], "ab"), (["a!"], ["a"], "a"), (["a!", "a"], ["a"], "a"),
+                                        (["a"], ["a", "a"], "aaa"), (["a", "b"], ["c", "b"], "abbc")):
+            with self.subTest(first=first, second=second), testing.eager(app, interrupt=True):
+                job = store_rows.submit(first, second)
+                self.assertEqual((job.wait().attempt, len(list(job.children()))), (2, len(expected)))
 
     def test_eager(self):
         @app.task(unique="chain", unique_conflict="wait")

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { pipeline } from 'node:stream/promises';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { App, Outbox, Snooze } from 'chronos-tasks';
 import { capture, run } from 'chronos-tasks/testing';
 import pg from 'pg';
@@ -149,6 +150,27 @@ app.task('streaming', { retry: 1 }, async ({ case: kind }, { save }) => {
     await client.query('COMMIT');
   } finally {
     await client.end();
+  }
+});
+
+// test_outbox.py describes the cases. Each has a stage, which fails so that the next attempt repeats it.
+app.task('store_rows', async ({ cases }, job) => {
+  const [client, unsaved] = [create(), new Error('the stage is not saved')];
+  await client.connect();
+  for (const [kind, attempts] of Object.entries(cases)) {
+    await assert.rejects(job.stage(kind, async () => {
+      for (const letters of attempts[job.attempt - 1]) {
+        await client.query('BEGIN');
+        await outbox.submit(client, ...[...letters.replace('!', '')].map((letter) => echo.request({ value: `${kind} ${letter}` })));
+        await client.query(letters.endsWith('!') ? 'ROLLBACK' : 'COMMIT');
+      }
+      throw unsaved;
+    }), unsaved);
+  }
+  await client.end();
+  while (job.attempt === 1) {
+    if (job.draining) throw new Snooze(0);
+    await sleep(20);
   }
 });
 
