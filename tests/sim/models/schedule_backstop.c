@@ -12,6 +12,7 @@
 #define TICKS_MAX 4
 #define CANCELLED_RUNS_MAX 3
 #define SKIPPED_RUNS_MAX 5
+#define HOLDER_LEVEL 10 /* one skip is enough if an earlier run hangs */
 
 static size_t cancelled_runs(const struct model_schedule *s) {
     size_t count = 0;
@@ -92,14 +93,15 @@ void model_backstop_reject(struct model_schedule *s) {
     s->backstop.possible = s->backstop.possible >= TICKS_MAX ? s->backstop.possible : 0;
 }
 
-/* The model does not know whether the runs have been skipped for a day. */
+/* The model does not know whether the runs have been skipped for a day, or an open run hangs. */
 void model_backstop_skip(struct schedule_model *m, struct model_schedule *s) {
     struct model_backstop *b = &s->backstop;
 
     sim_count(m->world, SIM_STAT_RUNS_SKIPPED);
     b->certain = s->has_succeeded && b->certain >= TICKS_MAX ? b->certain : 0;
     b->possible = s->has_succeeded && b->possible >= TICKS_MAX ? b->possible : 0;
-    if (s->has_succeeded && ++b->skipped_runs >= SKIPPED_RUNS_MAX)
+    if (s->has_succeeded &&
+        (++b->skipped_runs >= SKIPPED_RUNS_MAX || (m->level >= HOLDER_LEVEL && s->open_count > 0)))
         raise_to(m, s, 0, TICKS_MAX);
 }
 

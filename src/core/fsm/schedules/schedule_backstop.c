@@ -5,7 +5,7 @@
  * no limit, breaker, cancellation or pause of something else can hide a schedule. The only due
  * ticks that it ignores are those that pass while a run takes its normal time, or waits for an
  * approval, whose timeout is the limit, and the late ticks that wait for their turn. Skipped runs
- * have their own, longer limit. Thread: the loop. */
+ * have their own, longer limit, unless an earlier run hangs. Thread: the loop. */
 #include "core/fsm/schedules/schedule_internal.h"
 
 #include "core/fsm/jobs/batch_view.h"
@@ -14,7 +14,8 @@
 #define CANCELLED_RUNS_MAX 3
 #define SKIPPED_RUNS_MAX 5
 #define SKIPPED_MS_MAX (24LL * 3600 * 1000)
-#define ANCESTORS_MAX 64 /* bounds the search for a skipped day */
+#define HOLDER_MS_MIN (5LL * 60 * 1000) /* no shorter run counts as hanging */
+#define ANCESTORS_MAX 64                /* bounds the search for a skipped day */
 
 bool backstop_is_reached(const struct record_schedule *rec) {
     return rec->unsuccessful_ticks >= TICKS_MAX;
@@ -166,9 +167,29 @@ bool backstop_expects_no_success(const struct record_schedule *rec) {
     return rec->last_success_ms == 0;
 }
 
+/* Returns 1 if the oldest open run has been running for unusually long, 0 if not, or a negative
+ * error. Such a run has probably caused a skip by holding a lock. If skips have displaced all
+ * completed runs from the record, the usual duration is unknown. */
+static int has_hanging_run(struct fsm *f, struct apply *a) {
+    const struct schedule_work *w = f->work;
+    const struct fsm_job *j = w->open_count > 0 ? seqmap_get(&f->jobs, w->open[0]) : NULL;
+    struct overlay_entry *e;
+    struct record_job oldest;
+    int r;
+
+    if (f->feature_level < FSM_UNLIMITED_LEVEL || !j ||
+        j->state != CHRONOS__V1__JOB_STATE__JOB_STATE_RUNNING || health_longest_ms(&w->rec) == 0)
+        return 0;
+    r = jobs_load(f, a, j, &oldest, &e);
+    return r < 0 ? r
+                 : age_ms(f, a, oldest.created_at_ms, oldest.created_steps_ms) >=
+                       MAX(HOLDER_MS_MIN, stall_normal_run_ms(&w->rec, /* is_working= */ true));
+}
+
 int backstop_run_skipped(struct fsm *f, struct apply *a, int64_t ended_ms) {
     struct record_schedule *rec = &f->work->rec;
     const int64_t steady_ms = ended_ms - f->clock_steps_ms;
+    int r;
 
     if (backstop_expects_no_success(rec) || !backstop_is_reached(rec))
         rec->unsuccessful_ticks = 0;
@@ -176,10 +197,10 @@ int backstop_run_skipped(struct fsm *f, struct apply *a, int64_t ended_ms) {
         return 0;
     if (rec->skipped_runs++ == 0)
         rec->skipped_since_ms = steady_ms;
-    return rec->skipped_runs >= SKIPPED_RUNS_MAX &&
-                   steady_ms - rec->skipped_since_ms >= SKIPPED_MS_MAX
-               ? raise_unsuccessful_ticks(f, a, TICKS_MAX)
-               : 0;
+    r = rec->skipped_runs >= SKIPPED_RUNS_MAX && steady_ms - rec->skipped_since_ms >= SKIPPED_MS_MAX
+            ? 1
+            : has_hanging_run(f, a);
+    return r > 0 ? raise_unsuccessful_ticks(f, a, TICKS_MAX) : r;
 }
 
 /* This also covers schedules that have only manual runs, and thus no due ticks. */

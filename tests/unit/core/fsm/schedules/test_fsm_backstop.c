@@ -87,6 +87,45 @@ static void test_long_series_of_skips_warns_once(_unused_ void **state) {
     assert_string_equal(sent("s"), "MM");
 }
 
+static void run_for(uint64_t schedule, int64_t seconds) {
+    const uint64_t job = start(tick_in(schedule, MINUTE));
+
+    pass(seconds);
+    steps_end_job(&x, job, SUCCESS);
+}
+
+/* Goal: from level 10 on, a run that hangs with the lock is reported at the first skip after its
+ * normal time. */
+static void test_hanging_lock_holder(_unused_ void **state) {
+    const uint64_t s = steps_put(&x, &(struct put_args){.name = "s", .overlap = P_(ALLOW)});
+
+    run_for(s, HOUR);
+    (void) start(tick_in(s, MINUTE));
+    skip_in(s, DAY / 2);
+    assert_health(s, NONE);
+    fixture_set_level(&x, FSM_UNLIMITED_LEVEL);
+    skip_in(s, MINUTE);
+    assert_health(s, NO_SUCCESS);
+    skip_in(s, MINUTE);
+    assert_string_equal(sent("s"), "M");
+    run_for(s, MINUTE);
+    assert_health(s, NONE);
+}
+
+/* Goal: the usual duration of a run is no problem, even if it spans more ticks than are stored. */
+static void test_slow_lock_holder(_unused_ void **state) {
+    const uint64_t s = steps_put(&x, &(struct put_args){.name = "s", .overlap = P_(ALLOW)});
+
+    fixture_set_level(&x, FSM_UNLIMITED_LEVEL);
+    run_for(s, HOUR);
+    (void) start(tick_in(s, MINUTE));
+    for (int i = 0; i < 60; i++) {
+        skip_in(s, MINUTE);
+        assert_health(s, NONE);
+    }
+    assert_string_equal(sent("s"), "");
+}
+
 /* Goal: a guard that is always false, or a lock that the first run keeps, leaves no problem. */
 static void test_skips_without_any_success(_unused_ void **state) {
     const uint64_t s = steps_put(&x, &(struct put_args){.name = "s", .overlap = P_(ALLOW)});
@@ -415,6 +454,8 @@ int main(void) {
         cmocka_unit_test_setup_teardown(test_dependents_of_a_skip, with_skips, tear_down),
         cmocka_unit_test_setup_teardown(test_long_series_of_skips_warns_once, with_skips,
                                         tear_down),
+        cmocka_unit_test_setup_teardown(test_hanging_lock_holder, with_skips, tear_down),
+        cmocka_unit_test_setup_teardown(test_slow_lock_holder, with_skips, tear_down),
         cmocka_unit_test_setup_teardown(test_skips_without_any_success, with_skips, tear_down),
         cmocka_unit_test_setup_teardown(test_a_paused_schedule_misses_nothing, with_backstop,
                                         tear_down),
