@@ -3,6 +3,7 @@
 #include "cli/call/common.h"
 #include "common/config/config.h"
 #include "cli/host/fresh.h"
+#include "cli/host/setup_data.h"
 
 #include "base/codec.h"
 #include "core/fsm/command.h"
@@ -337,6 +338,18 @@ static void close_all(struct recovery *r) {
     (void) disk_posix_close(r->lock);
 }
 
+/* Gives the files that root has created to the owner of the data directory, who runs the node. Even
+ * opening the state creates some. Returns 0 or the exit code. */
+static int restore_owner(const char *dir) {
+    struct stat st;
+
+    if (geteuid() != 0)
+        return 0;
+    if (stat(dir, &st) < 0)
+        return cli_error("recover: %s: %s", dir, strerror(errno));
+    return st.st_uid == 0 ? 0 : setup_data_give(dir, st.st_uid, st.st_gid, "recover");
+}
+
 static void tell(const struct recovery *r) {
     char id[33];
 
@@ -388,7 +401,7 @@ static int run_recover(void *values, _unused_ char **rest, _unused_ size_t rest_
         code = rc == -ENOENT ? EXIT_CODE_NOT_FOUND : EXIT_CODE_FAILED;
     }
     close_all(&r);
-    return code;
+    return r.kv && restore_owner(v->data_dir) != 0 ? EXIT_CODE_FAILED : code;
 }
 
 static const struct arg_option recover_options[] = {

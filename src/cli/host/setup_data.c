@@ -121,25 +121,28 @@ int setup_data_secure(const char *dir, uint64_t node_id, const char *host) {
     return r < 0 ? cli_error("setup: %s: %s", path, err_name(r)) : 0;
 }
 
-int setup_data_give_to_service(const char *dir) {
+int setup_data_give(const char *dir, uid_t uid, gid_t gid, const char *command) {
     char *const roots[] = {(char *) (uintptr_t) dir, NULL};
-    const struct passwd *user = getpwnam(SERVICE_USER);
     const FTSENT *e;
     FTS *walk;
     int r = 0;
 
-    if (!user)
-        return 0;
     walk = fts_open(roots, FTS_PHYSICAL | FTS_COMFOLLOW | FTS_NOCHDIR, NULL);
     if (!walk)
-        return cli_error("setup: %s: %s", dir, strerror(errno));
+        return cli_error("%s: %s: %s", command, dir, strerror(errno));
     while (r == 0 && (e = fts_read(walk))) {
         /* Change a directory after its contents, so that the user cannot alter it meanwhile. */
-        if (e->fts_info != FTS_D && (e->fts_level == FTS_ROOTLEVEL ? chown : lchown)(
-                                        e->fts_path, user->pw_uid, user->pw_gid) < 0)
-            r = cli_error("setup: cannot give %s to the user " SERVICE_USER ": %s", e->fts_path,
+        if (e->fts_info != FTS_D &&
+            (e->fts_level == FTS_ROOTLEVEL ? chown : lchown)(e->fts_path, uid, gid) < 0)
+            r = cli_error("%s: cannot change the owner of %s: %s", command, e->fts_path,
                           strerror(errno));
     }
     (void) fts_close(walk);
     return r;
+}
+
+int setup_data_give_to_service(const char *dir) {
+    const struct passwd *user = getpwnam(SERVICE_USER);
+
+    return user ? setup_data_give(dir, user->pw_uid, user->pw_gid, "setup") : 0;
 }

@@ -6,6 +6,7 @@
 
 #include <stdint.h>
 #include <stdio.h>
+#include <sys/types.h>
 
 /* Returns true if @dir exists and contains something other than lost+found. */
 bool setup_data_exists(const char *dir);
@@ -19,5 +20,7 @@ int setup_data_check_none_aside(const char *dir, const char *command) _must_chec
  * settings give an address, and will require tokens and create an admin token, as a new cluster
  * does. */
 int setup_data_secure(const char *dir, uint64_t node_id, const char *host) _must_check_;
+/* Changes the owner of @dir and its contents. An error starts with @command. */
+int setup_data_give(const char *dir, uid_t uid, gid_t gid, const char *command) _must_check_;
 /* Gives @dir and its contents to the user of the node's service, if that user exists. */
 int setup_data_give_to_service(const char *dir) _must_check_;

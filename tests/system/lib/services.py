@@ -112,7 +112,7 @@ class Servers:
 
     def type(self, host, command):
         """Runs one command of the manual, in which TOKEN is the latest join token. Returns what run() returns."""
-        command = re.sub(r"\bTOKEN\b", self.token, command).replace("chown -R chronos:", "chown -R root:")
+        command = re.sub(r"\bTOKEN\b", self.token, command)
         words = command.split()
         if words[0] == "apt":
             words = ["systemctl", "restart", *(service for h, service in self.running if h == host)]

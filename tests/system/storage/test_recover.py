@@ -9,7 +9,7 @@ import os
 import pathlib
 import signal
 
-from tests.system.lib import checks, rpc
+from tests.system.lib import checks, other_user, rpc
 from tests.system.lib.cluster import Cluster, cli
 
 
@@ -87,6 +87,23 @@ def test_unfinished(c):
     w.stop()
 
 
+def test_owner(c):
+    """Root runs the command, and the node runs as another user."""
+    if os.geteuid() != 0:
+        c.skip("the owner of the files", "needs root")
+        return
+    w = Cluster(1, workers=False)
+    node = w.nodes[0]
+    node.kill(signal.SIGTERM)
+    data = pathlib.Path(node.data_dir)
+    for path in data, *data.rglob("*"):
+        os.chown(path, other_user.UID, other_user.UID)
+    for options, code in ([], 2), (["--yes"], 0):
+        c.equal(f"the exit code with {options}", recover(node, *options)[0], code)
+        c.equal("all files keep their owner", {path.stat().st_uid for path in data.rglob("*")}, {other_user.UID})
+    w.stop()
+
+
 def test_refusals(c):
     w = Cluster(1, workers=False)
     node = w.nodes[0]
@@ -110,4 +127,4 @@ def test_refusals(c):
 
 
 if __name__ == "__main__":
-    checks.run(test_recover, test_unfinished, test_refusals)
+    checks.run(test_recover, test_unfinished, test_owner, test_refusals)
