@@ -9,6 +9,7 @@ install(FILES packaging/systemd/chronos-sendmail.socket packaging/systemd/chrono
               packaging/systemd/chronos-failed.service packaging/systemd/chronos-worker-failed.service
               packaging/systemd/chronos-worker-stop.service
         DESTINATION lib/systemd/system)
+install(FILES packaging/systemd/multi-user.conf DESTINATION lib/systemd/system/multi-user.target.d RENAME chronos.conf)
 install(FILES packaging/systemd/chronos.sysusers DESTINATION lib/sysusers.d RENAME chronos.conf)
 install(FILES packaging/systemd/chronos.tmpfiles DESTINATION lib/tmpfiles.d RENAME chronos.conf)
 install(FILES README.md CHANGELOG.md SECURITY.md packaging/publisher.conf DESTINATION share/doc/chronos)

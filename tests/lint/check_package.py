@@ -23,7 +23,7 @@ COMMANDS = 20  # At least this many commands have a manual page.
 FILES = ("lib/systemd/system/chronos.service", "lib/systemd/system/chronos-worker.service",
          "lib/systemd/system/chronos-sendmail.socket", "lib/systemd/system/chronos-sendmail@.service",
          "lib/systemd/system/chronos-failed.service", "lib/systemd/system/chronos-worker-failed.service",
-         "lib/systemd/system/chronos-worker-stop.service",
+         "lib/systemd/system/chronos-worker-stop.service", "lib/systemd/system/multi-user.target.d/chronos.conf",
          "lib/sysusers.d/chronos.conf", "lib/tmpfiles.d/chronos.conf", "share/man/man1/chronos.1.gz",
          "share/man/man1/chronos-job.1.gz", "share/bash-completion/completions/chronos",
          "share/fish/vendor_completions.d/chronos.fish", "share/doc/chronos/examples/chronos.yaml",
@@ -94,7 +94,7 @@ def check_units(root: pathlib.Path) -> Iterator[str]:
     for name in ("bin/mkdir", "bin/kill", "bin/sh"):  # systemd looks for the programs that the units name.
         (root / name).parent.mkdir(exist_ok=True)
         (root / name).touch(0o755)
-    units = sorted((root / "usr/lib/systemd/system").iterdir())
+    units = sorted(path for path in (root / "usr/lib/systemd/system").iterdir() if path.is_file())
     done = subprocess.run(["systemd-analyze", "verify", f"--root={root}", "--man=no", "--recursive-errors=no",
                            *(unit.name for unit in units)], capture_output=True, text=True, check=False)
     if done.returncode != 0 or done.stderr.strip():

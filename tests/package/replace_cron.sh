@@ -242,6 +242,20 @@ independent() {
     ok "it succeeds after the advised command" on 12 'chronos cron disable --start-stopped && dpkg -r chronos'
 }
 
+disabled() {
+    new_host 15
+    ok "Chronos takes over" on 15 chronos cron enable --yes
+    on 15 'systemctl stop chronos-worker chronos; sleep 15; systemctl disable -q chronos-worker chronos'
+    ok "a stop sends no mail" no on 15 "grep -rq 'no crontab entry runs' /var/mail"
+    reboot_host 15
+    ok "a boot without cron and the worker does" is_mailed 15 'no crontab entry runs'
+    ok "the status agrees" refuses 'Nothing runs the crontabs' on 15 chronos cron status
+    on 15 'rm /var/mail/*; systemctl enable -q --now chronos-worker'
+    reboot_host 15
+    ok "the entries run after the advised command" next_minute 15 chronos
+    ok "and that boot has sent no mail" no on 15 "grep -rq 'no crontab entry runs' /var/mail"
+}
+
 leaves() {
     new_host 13
     new_host 14
@@ -257,7 +271,7 @@ leaves() {
     ok "and the cluster is healthy" within 60 on 13 chronos check
 }
 
-[[ $# -gt 0 ]] || set -- single worker node handover others timers removal finished_job independent leaves
+[[ $# -gt 0 ]] || set -- single worker node handover others timers removal finished_job independent disabled leaves
 [[ ! $* =~ handover|others|timers ]] || tools/hosts.sh fetch cron postfix busybox-static bcron systemd-cron || exit
 scenarios=()
 for scenario; do

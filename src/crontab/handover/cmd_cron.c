@@ -74,14 +74,13 @@ static struct progress read_progress(const char *dir) {
     _cleanup_(files_close) int fd =
         open(worker_dir_cron_path(dir, "claim", path), O_RDONLY | O_CLOEXEC);
     struct progress p = {.minute_ms = INT64_MAX};
-    struct flock lock = {.l_type = F_RDLCK};
     struct host_claim c;
 
     if (fd < 0)
         return p;
     if (worker_dir_read_claim(fd, &c) && !c.is_idle)
         p.minute_ms = MAX(MIN(c.fixed_s, c.wild_s), handover_s) * 1000;
-    p.is_worker_running = fcntl(fd, F_GETLK, &lock) == 0 && lock.l_type != F_UNLCK;
+    p.is_worker_running = cron_worker_is_running(dir);
     return p;
 }
 
@@ -300,7 +299,7 @@ static bool is_single(const struct cron_values *v) {
 static bool worker_runs_entries(const char *dir) {
     const struct mono end = mono_add_ms(clock_mono(), NOTICE_MS);
 
-    while (!read_progress(dir).is_worker_running) {
+    while (!cron_worker_is_running(dir)) {
         if (mono_reached(clock_mono(), end))
             return false;
         (void) usleep(MIRROR_CONNECT_PAUSE_MS * 1000);

@@ -228,6 +228,13 @@ struct cron_detection cron_detect(const char *record, struct arena *arena) {
                              "Chronos cannot reproduce the cron daemon's option -%c; remove it "
                              "from the service, and restart the daemon",
                              option);
+    else if (f.unit.restrictions[0])
+        h.objection = FORMAT(&f,
+                             "the entries would run without these restrictions of cron's "
+                             "service:%s; copy them to the worker with \"systemctl edit "
+                             "chronos-worker.service\" and restart it if it runs, or remove them "
+                             "from cron's service",
+                             f.unit.restrictions);
     else if (!h.zone_is_exact)
         h.objection =
             "no time zone has the offsets that the cron daemon uses; set one with \"timedatectl "

@@ -5,6 +5,7 @@
 #include "platform/os/files.h"
 #include "platform/process/service_settings.h"
 
+#include <fnmatch.h>
 #include <glob.h>
 #include <string.h>
 
@@ -22,6 +23,14 @@ static const char harmless[] =
     "StartLimitBurst TimeoutStartSec TimeoutStopFailureMode SyslogFacility SyslogIdentifier "
     "StandardOutput StandardError KillMode=process IgnoreSIGPIPE=false IgnoreSIGPIPE=no "
     "TasksMax=infinity ExecStart=/usr/sbin/cron ExecStart=/usr/sbin/crond ExecStart=/usr/bin/crond";
+
+/* These keys limit what an entry can access, or where it runs. */
+static const char restricting[] =
+    "@(Protect*|Private*|Restrict*|Inaccessible*|ReadOnly*|NoExecPaths|TemporaryFileSystem|Bind*"
+    "Paths|"
+    "IPAddressDeny|SocketBindDeny|NetworkNamespacePath|RootDirectory|RootImage|NoNewPrivileges|"
+    "CapabilityBoundingSet|SystemCallFilter|AppArmorProfile|SELinuxContext|RequiresMountsFor|"
+    "Requires|Requisite|BindsTo|Condition*|Assert*|ExecCondition)=*";
 
 /* Returns the assignments of the file @path, each as "\nKEY=VALUE". It omits the limits and other
  * process settings that systemd ignores, so that an earlier assignment stays in effect. */
@@ -74,6 +83,33 @@ static const char *read_drop_ins(const char *pattern, struct arena *arena) {
     return all;
 }
 
+static bool is_off(const char *value) {
+    static const char off[] = "no false off 0";
+
+    return !value[0] || words_have(off, ' ', value, strlen(value));
+}
+
+/* Returns the keys of the restrictions in @settings that the worker's service lacks, each after a
+ * space. Most of them are lists, to which every assignment adds. */
+static const char *find_restrictions(const char *settings, struct arena *arena) {
+    const char *worker = FORMAT(
+        "%s\n", read_drop_ins(DIRECTORIES "/{chronos-worker.service,service}.d/*.conf", arena));
+    const char *keys = "";
+
+    for (char *rest = FORMAT("%s", settings), *line; (line = strsep(&rest, "\n"));) {
+        const int len = (int) strcspn(line, "=");
+        const char *key = FORMAT(" %.*s=", len, line);
+        bool applies = fnmatch(restricting, line, FNM_EXTMATCH) == 0 && !is_off(line + len + 1);
+
+        for (char *all = FORMAT("%s", rest ? rest : ""), *later;
+             applies && (later = strsep(&all, "\n"));)
+            applies = strncmp(later, line, (size_t) len + 1) != 0 || !is_off(later + len + 1);
+        if (applies && !strstr(worker, FORMAT("\n%s\n", line)) && !strstr(keys, key))
+            keys = FORMAT("%s%s", keys, key);
+    }
+    return keys;
+}
+
 struct cron_unit cron_unit_read(struct arena *arena) {
     static const char *const units[] = {CRON_UNITS};
     const char *names = FORMAT("%s,%s,%s", units[0], units[1], units[2]);
@@ -96,6 +132,7 @@ struct cron_unit cron_unit_read(struct arena *arena) {
         defaults = FORMAT("%s\n%.*s", defaults, (int) strcspn(manager, "\n"), manager);
     }
     u.settings = FORMAT("%s%s%s", defaults, u.settings, added);
+    u.restrictions = find_restrictions(u.exists ? u.settings : "", arena);
     for (char *rest = FORMAT("%s", u.settings), *line; (line = strsep(&rest, "\n"));) {
         const int len = (int) strcspn(line, "=");
 

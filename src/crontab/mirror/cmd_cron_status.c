@@ -3,7 +3,9 @@
 
 #include "crontab/host/cron_daemon.h"
 #include "cli/must.h"
+#include "platform/os/files.h"
 
+#include <fcntl.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -22,6 +24,15 @@ int cron_run(struct cron_values *v, int (*command)(struct mirror *x, const struc
         return cli_usage("cron: only root can read all crontabs; use sudo");
     r = mirror_find_directory(&v->data_dir, &arena);
     return r != 0 ? r : command(&x, v);
+}
+
+bool cron_worker_is_running(const char *dir) {
+    char path[PATH_MAX];
+    _cleanup_(files_close) int fd =
+        open(worker_dir_cron_path(dir, "claim", path), O_RDONLY | O_CLOEXEC);
+    struct flock lock = {.l_type = F_RDLCK};
+
+    return fd >= 0 && fcntl(fd, F_GETLK, &lock) == 0 && lock.l_type != F_UNLCK;
 }
 
 static void print_problems(const struct mirror *x, FILE *out) {
@@ -54,16 +65,17 @@ static struct row *rows_of(struct mirror *x, bool is_plan) {
     for (const struct import_entry *e = x->m.entries; e < x->m.entries + x->m.count; e++) {
         const enum mirror_action action = mirror_action_of(e);
 
-        *row++ = (struct row){.place = e->place,
-                              .name = e->spec->name,
-                              .state = action == MIRROR_KEEP && match_is_paused(&x->m, e->stored)
-                                           ? "paused"
-                                           : states[is_plan][action],
-                              .needs_cluster = is_plan ? NULL : mirror_needs_cluster(x, e),
-                              .permit = is_plan ? HOST_PERMITTED : mirror_permit(x, e),
-                              .is_not_reported =
-                                  !is_plan && e->stored &&
-                                  bytesmap_get(&x->not_reported, slice_of_text(e->stored->name))};
+        *row++ = (struct row){
+            .place = e->place,
+            .name = e->spec->name,
+            .state = action == MIRROR_KEEP && match_is_paused(&x->m, e->stored) ? "paused"
+                     : is_plan && e->stored && match_is_held(&x->m, e->stored)
+                         ? "changed; stays paused"
+                         : states[is_plan][action],
+            .needs_cluster = is_plan ? NULL : mirror_needs_cluster(x, e),
+            .permit = is_plan ? HOST_PERMITTED : mirror_permit(x, e),
+            .is_not_reported = !is_plan && e->stored &&
+                               bytesmap_get(&x->not_reported, slice_of_text(e->stored->name))};
     }
     for (size_t i = 0; i < others.count; i++) {
         const Chronos__V1__ScheduleSpec *s = others.items[i];
@@ -195,7 +207,7 @@ static int status(struct mirror *x, const struct cron_values *v) {
                cron_runs = cron_daemon_runs();
     const struct row *rows = NULL;
     struct errtext why;
-    bool fetched;
+    bool fetched, is_stopped;
 
     if (cron_begin(x, v->data_dir, /* locks= */ is_in_use, /* reads= */ is_in_use, &why))
         return cli_error("cron status: %s", why.s);
@@ -208,6 +220,13 @@ static int status(struct mirror *x, const struct cron_values *v) {
         must_print(&x->problems, "the crontabs cannot be compared with the cluster: %s\n", why.s);
     else if (!fetched)
         fprintf(stderr, "The crontabs cannot be compared with the cluster: %s\n", why.s);
+    /* A connected worker may not have noticed a recent handover yet. */
+    is_stopped =
+        mode == CRON_MODE_MIRROR && !cron_runs && !fetched && !cron_worker_is_running(v->data_dir);
+    if (is_stopped)
+        must_print(&x->problems,
+                   "cron and the worker are stopped, so no entry runs; run \"systemctl enable "
+                   "--now chronos-worker\" or \"chronos cron disable\"\n");
     if (mode != CRON_MODE_MIRROR && fetched)
         mirror_find_disagreements(x, /* is_switch= */ false);
     if ((mode == CRON_MODE_OFF || mode == CRON_MODE_WATCH) && fetched)
@@ -231,7 +250,7 @@ static int status(struct mirror *x, const struct cron_values *v) {
         print_json(x, names[mode], rows, (struct json_member){0});
         return x->problems.len > 0;
     }
-    if (mode == CRON_MODE_MIRROR && !cron_runs)
+    if (mode == CRON_MODE_MIRROR && !cron_runs && !is_stopped)
         printf("Chronos runs the crontabs of this host, on worker %s.\n\n", x->worker.id);
     else
         printf("%s runs the crontabs of this host%s.\n", cron_runs ? "Cron" : "Nothing",

@@ -22,3 +22,5 @@ int cron_begin(struct mirror *x, const char *dir, bool locks, bool reads, struct
 void cron_print_plan(struct mirror *x, uint32_t output, bool changes);
 /* Returns true if the schedules differ from the crontabs. */
 bool cron_differs(struct mirror *x);
+/* Returns true if the worker with the data directory @dir is running its host's entries. */
+bool cron_worker_is_running(const char *dir);

@@ -92,6 +92,13 @@ def test_replacement(c: checks.Checks, machine: Machine) -> None:
     c.check("check is OK", (result := w.try_command("check"))[0] == 0, result)
 
 
+def test_replacement_with_a_pause(c: checks.Checks, machine: Machine) -> None:
+    w = replacement_host(machine)
+    w.command("schedule pause plain")
+    plan = w.command(f"cron enable --dry-run --data-dir {WORKER_DIR}")
+    c.equal("the plan names the entry that will stop", re.findall(r"(\S+) +changed; stays paused", plan), ["plain"])
+
+
 def test_replacement_after_a_tick(c: checks.Checks, machine: Machine) -> None:
     w = mirrored_host(machine)
     last = minute(w)
@@ -406,7 +413,8 @@ def test_stop_after_enable(c: checks.Checks, machine: Machine) -> None:
 if __name__ == "__main__":
     generated_world.enter()
     checks.run(*checks.bind(Machine(), test_replacement_after_a_tick, test_replacement_with_a_wrong_clock,
-                            test_replacement, test_replacement_keeps_cron, test_disable_without_worker,
+                            test_replacement, test_replacement_with_a_pause, test_replacement_keeps_cron,
+                            test_disable_without_worker,
                             test_disable_after_idle_worker, test_disable_after_cron, test_stop_after_enable,
                             test_lost_ticks_that_wait, test_reboot_across_tick, test_disable_without_writes,
                             test_drain_of_node_and_worker, test_ignore_daemons, test_daemon_after_rollback,

@@ -91,6 +91,32 @@ def test_unit(c: checks.Checks, w: World) -> None:
     c.check("a mirrored host lists an ordering and a wrapper", {"After=", "ExecStart="} <= set(lost), lost)
 
 
+def test_restrictions(c: checks.Checks, w: World) -> None:
+    own = pathlib.Path("/etc/systemd/system/cron.service.d/70-restricted.conf")
+    worker = pathlib.Path("/etc/systemd/system/chronos-worker.service.d/70-restricted.conf")
+    worker.parent.mkdir(exist_ok=True)
+    w.start_daemon(DEBIAN, "-f", "-L", "6")
+    for text, key in (("[Service]\nIPAddressDeny=any\n", "IPAddressDeny="),
+                      ("[Service]\nInaccessiblePaths=/srv\nInaccessiblePaths=/opt\n", "InaccessiblePaths="),
+                      ("[Unit]\nRequiresMountsFor=/srv\n", "RequiresMountsFor="),
+                      ("[Unit]\nConditionPathExists=/etc\n", "ConditionPathExists=")):
+        write(own, text)
+        lines = text.splitlines()
+        write(worker, "\n".join([lines[0], *lines[2:], ""]))
+        code, out, err = w.cron("enable", "--yes")
+        c.check(f"{key} prevents the handover", code == 1 and key in err and "chronos-worker.service" in err, err)
+        write(worker, text)
+        code, out, err = w.cron("enable", "--dry-run")
+        c.check("unless the worker has it too", code == 0, (out, err))
+    worker.unlink()
+    write(own, "[Service]\nProtectHome=yes\nProtectHome=no\nIPAddressDeny=any\nIPAddressDeny=\n")
+    code, out, err = w.cron("enable", "--yes")
+    c.check("a restriction that is turned off does not", code == 0, (out, err))
+    write(own, "[Service]\nProtectHome=yes\n")
+    c.equal("a host that is already mirrored is not affected", w.cron("enable", "--yes")[0], 0)
+    own.unlink()
+
+
 def test_ignored(c: checks.Checks, w: World) -> None:
     """Systemd ignores these assignments, so the earlier ones stay in effect."""
     path = pathlib.Path("/etc/systemd/system/cron.service.d/70-invalid.conf")
@@ -118,6 +144,8 @@ def test_repeated(c: checks.Checks, w: World) -> None:
     w.worker.wait(30)
     code, out, err = w.cron("enable", "--dry-run", "--json")
     c.check("a host whose worker is stopped does not count as enabled", code != 0 or json.loads(out)["changed"], err)
+    c.check("and its status shows that nothing runs", checks.poll_for(
+        lambda: (out := w.cron("status")[1]).startswith("Nothing runs") and "no entry runs" in out, 60))
 
 
 def test_import(c: checks.Checks, w: World) -> None:
@@ -254,8 +282,9 @@ def test_large_mail(c: checks.Checks, w: World) -> None:
 
 def main() -> None:
     cron_host.enter()
-    checks.run(*checks.bind(World(), test_unit, test_ignored, test_import, test_upgrade, test_own_unit, test_raising,
-                            test_modules, test_cronie, test_mail, test_large_mail, test_repeated))
+    checks.run(*checks.bind(World(), test_unit, test_restrictions, test_ignored, test_import, test_upgrade,
+                            test_own_unit, test_raising, test_modules, test_cronie, test_mail, test_large_mail,
+                            test_repeated))
 
 
 if __name__ == "__main__":
