@@ -24,7 +24,7 @@ from ._common import repeated_start
 from ._common.credentials import Path
 from ._common.errors import ChronosError
 from ._common.http import Endpoints
-from ._common.jobs import Child, JobRequest, Options, inherit, qualified, strings, without_conflicts
+from ._common.jobs import TASK_FIELDS, Child, JobRequest, Options, inherit, qualified, strings, without_conflicts
 from ._common.jobs import convert as _convert_options
 from ._common.modules import running_module
 from ._common.naming import naming
@@ -131,6 +131,7 @@ class Task(Generic[P, R, C]):
         self._on_success: SuccessHook | None = None
         self._set_options(options)
         self._declared = self._spec  # options() does not change this.
+        self._inheritable = {name: self._spec[name] for name in TASK_FIELDS if name in self._spec}
 
     @property
     def _hooks(self) -> Hooks:
@@ -181,6 +182,10 @@ class Task(Generic[P, R, C]):
         """Returns the same task with other job options, as in `send.options(delay=60).submit(...)`."""
         task = copy.copy(self)
         task._set_options(cast("Options", inherit(without_conflicts(self._options, options), options)))
+        given = set(_convert_options(options)[0])
+        if "max_attempts" in given:  # A job with one attempt would inherit no retries.
+            given.add("retry")
+        task._inheritable = {name: value for name, value in self._inheritable.items() if name not in given}
         return task
 
     def request(self, /, *args: P.args, **kwargs: P.kwargs) -> JobRequest[R]:
@@ -193,7 +198,7 @@ class Task(Generic[P, R, C]):
         arguments = self._types.encode_arguments(dict(zip(self._positional, args), **kwargs))
         request: JobRequest[R] = JobRequest({**self._spec, "task": {"name": self.name, "input": arguments}},
                                             dict(self._fields), self._types.result_decoder())
-        request._incidental = self._declared
+        request._incidental, request._inheritable = self._declared, self._inheritable
         return request
 
     def for_item(self) -> JobRequest[R]:
@@ -202,7 +207,9 @@ class Task(Generic[P, R, C]):
         An object supplies the arguments by name. Any other item is the first argument, and so is an object that
         does not match the parameters if the first one is converted.
         """
-        return JobRequest({**self._spec, "task": {"name": self.name}}, dict(self._fields))
+        request: JobRequest[R] = JobRequest({**self._spec, "task": {"name": self.name}}, dict(self._fields))
+        request._inheritable = self._inheritable
+        return request
 
     def parse_result(self, value: Any) -> R:
         """Converts a JSON result of this task, such as the `result` of a JobInfo, a StepInfo or a Member."""

@@ -3,8 +3,9 @@ import { types } from 'node:util';
 import type { Batch } from './client/batch';
 import { Client, CLIENT_OPTIONS, type ClientOptions, type SubmitManyOptions } from './client/client';
 import type { ScheduleChanges } from './client/deployment';
-import { defined, inherit } from './client/inheritance';
+import { defined, inherit, recordOrigin } from './client/inheritance';
 import type { Job, WaitOptions } from './client/job';
+import { runningModule } from './client/modules';
 import { declaredByTask } from './client/parents';
 import type { ScheduleOptions } from './client/schedule-calls';
 import { type Declaration, synchronize, type SyncOptions } from './client/schedules';
@@ -138,6 +139,8 @@ export class Task<Input, Result> {
   readonly #prefix: string;
   /** This queue applies if the options have none. */
   readonly #queue: string;
+  /** This is true if the handler is in this program. */
+  #isOwn = false;
 
   /** @internal */
   constructor(client: Client, name: string, options: JobOptions, queue: string) {
@@ -158,7 +161,13 @@ export class Task<Input, Result> {
   request(input: Input, options?: SubmitOptions): JobRequest<Result> {
     const request = snapshot(this.#describe(input, options));
     taskRequests.add(request);
+    if (this.#isOwn) recordOrigin(request, this.#options, options);
     return request;
+  }
+
+  /** @internal */
+  markAsOwn(): void {
+    this.#isOwn = true;
   }
 
   /** Describes the job of a step with `forEach`, whose input is each item. */
@@ -211,6 +220,7 @@ export class App {
   readonly #onFailure: FailureHook | undefined;
   readonly #onSuccess: SuccessHook | undefined;
   readonly #schedules = new Map<string, Declaration>();
+  readonly #module = runningModule();
 
   /** Creates an app whose name is the namespace of its tasks, keys and schedules, and its default queue. */
   constructor(name: string, options?: Omit<AppOptions, 'name'>);
@@ -279,6 +289,7 @@ export class App {
     const timeouts = { retriesTimeouts: !filterTimeouts || !predicate || retriesTimeouts(predicate, name) };
     const policy = { retryOn: predicate, ...timeouts, failureHooks, successHooks };
     const task = this.remoteTask(fullName, options);
+    task.markAsOwn();
     const request = task.request(null);
     if (retryOn && request.retry === undefined) {
       const remedy = "add an option such as retry: 3 to the task or the app's defaults, or retry: 0 for no retries";
@@ -325,16 +336,17 @@ export class App {
     const key = this.client.namespace.resolve(name);
     if (this.#schedules.has(key)) throw new Error(`schedule ${name} is already declared; choose another name`);
     checkDayFields(key, cron, options);
-    this.#schedules.set(key, { given: name, cron, job, options });
+    this.#schedules.set(key, { given: name, cron, job, options, module: runningModule() });
   }
 
   /**
    * Creates or updates the declared schedules, and deletes those that this app no longer declares. It throws without any change if
-   * it would delete a paused schedule or all of the app's schedules, or replace one of another owner, unless an option permits that.
+   * it would delete a paused schedule, all of the app's schedules or those of a module that exists but is not imported, or replace one
+   * of another owner, unless an option permits that.
    */
   async syncSchedules(options: SyncOptions = {}): Promise<ScheduleChanges> {
     this.#requireName();
-    return synchronize(this.client, this.#name, this.#schedules.values(), options);
+    return synchronize(this.client, this.#name, this.#module, this.#schedules.values(), options);
   }
 
   /** Adds middleware around each attempt, including its schemas. The first one that is added is the outermost. */

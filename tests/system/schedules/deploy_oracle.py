@@ -11,7 +11,7 @@ Guarded   A deployment is rejected if it lacks an option that it needs, and the 
             --prune-paused        if it removes a paused schedule
             --prune-whole-source  if it removes a schedule, and defines none of its owner's schedules; or if the
                                   command has only single files, and it removes a schedule of a file that it lacks,
-                                  and of whose schedules it defines none; or if a Python app removes a schedule of a
+                                  and of whose schedules it defines none; or if an app removes a schedule of a
                                   module that exists but is not imported
             --keep-omitted        if it creates a schedule with the job of one that its owner keeps but it does not
                                   define; or if, without a prune, it defines only other schedules than its owner's,
@@ -87,7 +87,7 @@ class Command:
     files: dict[str, str]  # the file or module of each schedule, which is "" for a pipe
     passed: frozenset[str] | None = None  # the single files, or None for a directory, a pipe or an app
     is_app: bool = False
-    unimported: frozenset[str] = frozenset()  # the modules that a Python app has but does not import
+    unimported: frozenset[str] = frozenset()  # the modules that an app has but does not import
 
     @property
     def schedules(self) -> frozenset[str]:

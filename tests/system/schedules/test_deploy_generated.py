@@ -328,7 +328,7 @@ class Sequence:
         files, omitted = d.included(), d.omitted & set(d.files.values())
         program.write(modules, {file.removesuffix(".yaml") for file in omitted})
         return program, Command(team, team, {name: d.jobs[name] for name in files}, frozenset(), files, is_app=True,
-                                unimported=omitted if APPS[team] is deploy_apps.Python else frozenset())
+                                unimported=omitted)
 
     def run(self, command, *options):
         args = [*(f"--file={path}" for path in self.paths), *options,

@@ -1,16 +1,20 @@
 #!/usr/bin/env tools/python
 """Goal: a task's retries and limits apply however its job is submitted, and a job that never started uses no attempt.
 
-Method: one node, whose feature level the first part raises. The workers of both SDKs run the tasks of the folder
+That includes a job whose input is too new for its worker.
+
+Method: one node, whose feature level test_upgrade raises. The workers of both SDKs run the tasks of the folder
 task_options. Where the moment of an assignment matters, the test polls like a worker itself.
 """
 import contextlib
+import functools
 import http.client
 import json
 import os
 import pathlib
 import shutil
 import sys
+from collections.abc import Iterator
 from typing import Any
 
 from tests.system.lib import checks, node_sdk, processes
@@ -18,7 +22,7 @@ from tests.system.lib.cluster import ROOT, Cluster, temporary_directory
 from tests.system.lib.http_proxy import HttpProxy
 
 sys.path.insert(0, str(ROOT / "sdk/python"))
-from chronos_tasks import App, Client, JobRequest, Retry, testing  # noqa: E402
+from chronos_tasks import ApiError, App, Client, Job, JobRequest, Retry, testing  # noqa: E402
 
 PROGRAMS = ROOT / "tests/system/sdk/task_options"
 DECLARED = {"run_timeout_ms": 3_600_000, "kill_grace_ms": 2000, "max_attempts": 5, "lost_after_ms": 90_000,
@@ -27,6 +31,9 @@ INHERITED = (3_600_000, 2000, 5, 90_000, 3, 60_000)
 cluster = Cluster(1, flags=("--cluster.hold_level", "9"), workers=False)
 client = Client(cluster.addresses, token="")
 directory = pathlib.Path(temporary_directory())
+SDKS = ("python", "typescript")
+ENV = {"PATH": os.environ["PATH"], "PYTHONPATH": str(ROOT / "sdk/python"), "PYTHONDONTWRITEBYTECODE": "1",
+       "CHRONOS_ADDRESS": cluster.addresses}
 
 
 def post(path: str, body: dict[str, Any], **headers: str) -> dict[str, Any]:
@@ -81,6 +88,36 @@ def apply(source: str, schedules: str, *flags: str) -> tuple[int, str]:
     path.write_text(f"source: {source}\nschedules:\n{schedules}")
     code, out, err = cluster.cli("schedule", "apply", *flags, str(path))
     return code, out + err
+
+
+def release(sdk: str, version: int, *arguments: str) -> list[str]:
+    """Returns the command line of one release of an SDK's application."""
+    if sdk == "python":
+        return [sys.executable, str(PROGRAMS / "releases.py"), str(version), *arguments]
+    return ["node", str(typescript_program("releases.mjs")), str(version), *arguments]
+
+
+@functools.cache
+def typescript_program(name: str) -> pathlib.Path:
+    if not (directory / "node_modules").exists():
+        node_sdk.build()
+        (directory / "node_modules").mkdir()
+        (directory / "node_modules/chronos-tasks").symlink_to(node_sdk.SDK)
+    return pathlib.Path(shutil.copy(PROGRAMS / name, directory))
+
+
+def store_schedules(sdk: str, prefix: str) -> None:
+    code, out, err = processes.run(release(sdk, 1, prefix), env=ENV)
+    if code != 0:
+        raise checks.Abort(out + err)
+
+
+def test_held_schedules(c: checks.Checks) -> None:
+    for sdk in SDKS:
+        store_schedules(sdk, "held")
+        job = post("/v1/GetSchedule", {"name": f"{sdk}-app.held-plain"})["schedule"]["spec"]["job"]
+        c.equal(f"{sdk}: at level 9, a client's schedule stores its task's options",
+                (job["run_timeout_ms"], job["retry"]["times"]), (60_000, 2))
 
 
 def test_upgrade(c: checks.Checks) -> None:
@@ -233,8 +270,7 @@ def check_late_starts(c: checks.Checks, sdk: str, command: list[str], env: dict[
 def check_sdk(c: checks.Checks, sdk: str, command: list[str]) -> None:
     """Fast jobs make the worker prefetch. A job among the single attempts behind them then kills it."""
     ledger = directory / f"{sdk}.ledger"
-    env = {"PATH": os.environ["PATH"], "PYTHONPATH": str(ROOT / "sdk/python"), "PYTHONDONTWRITEBYTECODE": "1",
-           "CHRONOS_ADDRESS": cluster.addresses, "LEDGER": str(ledger)}
+    env = {**ENV, "LEDGER": str(ledger)}
     check_late_starts(c, sdk, command, env)
     flaky = client.submit(JobRequest.task(f"{sdk}:flaky"))  # It is the worker's first assignment.
     worker = processes.start(command, env=env)
@@ -268,10 +304,75 @@ def test_python(c: checks.Checks) -> None:
 
 
 def test_typescript(c: checks.Checks) -> None:
-    node_sdk.build()
-    (directory / "node_modules").mkdir()
-    (directory / "node_modules/chronos-tasks").symlink_to(node_sdk.SDK)
-    check_sdk(c, "typescript", ["node", shutil.copy(PROGRAMS / "tasks.mjs", directory)])
+    check_sdk(c, "typescript", ["node", str(typescript_program("tasks.mjs"))])
+
+
+@contextlib.contextmanager
+def worker_of(sdk: str, version: int) -> Iterator[None]:
+    worker = processes.start(release(sdk, version), env=ENV)
+    try:
+        yield
+    finally:
+        worker.terminate()
+        worker.wait(60)
+
+
+def test_client_schedules(c: checks.Checks) -> None:
+    """The first release has a time limit of 1 minute and 2 retries. The second has 1 hour and none."""
+    for sdk in SDKS:
+        store_schedules(sdk, "new")
+        with worker_of(sdk, 2):
+            for name, want in (("plain", (3_600_000, 0)), ("flow", (3_600_000, 0)), ("given", (60_000, 0)),
+                               ("once", (3_600_000, 2))):
+                run = client.trigger(f"{sdk}-app.new-{name}").wait(60)
+                c.equal(f"{sdk}: the schedule {name} has the deployed options, unless its request has set them",
+                        [options_of(step.job_id)[::4] for step in run.steps.values()], [want])
+
+
+def check_new_input(c: checks.Checks, sdk: str) -> None:
+    """Only the second release knows the field `locale`. The tasks have no retries."""
+    def submit(task: str, **fields: object) -> Job[Any]:
+        return client.submit(JobRequest.task(f"{sdk}-app:{task}", fields, queue=f"{sdk}-app"))
+
+    def deferrals(job: Job[Any]) -> list[dict[str, Any]]:
+        return [each for each in job.info().raw["earlier_attempts"] if each["end"] == "ATTEMPT_END_SNOOZED"]
+
+    new = {"customer": "ada", "locale": "fr"}
+    jobs = [submit("mail", **new)]
+    if sdk == "python":
+        jobs += [submit("mail_async", **new), submit("mail_record", message=new)]
+    with worker_of(sdk, 1):
+        checks.wait_for(lambda: all(deferrals(job) or job.info().state == "failed" for job in jobs), 60)
+        c.check(f"{sdk}: an old worker leaves the job to another, and names the field",
+                all(deferrals(job) and "locale" in deferrals(job)[0]["message"] for job in jobs))
+        c.check(f"{sdk}: why names it too",
+                checks.poll_for(lambda: "locale" in cluster.cli("why", jobs[0].id)[1], 60))
+        info = submit("mail", costumer="ada").wait(60)
+        c.equal(f"{sdk}: an input that also lacks a field fails at once", (info.state, info.attempt), ("failed", 1))
+        if sdk == "python":
+            info = submit("broken", customer="ada", locale="fr").wait(60)
+            c.equal("python: so does a TypeError inside the handler", (info.state, info.attempt), ("failed", 1))
+
+        stray = submit("mail", customer="ada", unknown=1)
+
+        def hasten() -> bool:
+            with contextlib.suppress(ApiError):  # The job may be running.
+                stray.run_now()
+            return stray.info().state == "failed"
+
+        checks.wait_for(hasten, 120, 0.02)
+        info = stray.info()
+        c.check(f"{sdk}: if no worker accepts the input, the job fails after 20 deferrals",
+                info.attempt == 21 and "unknown" in info.error, info)
+    with worker_of(sdk, 2):
+        c.equal(f"{sdk}: a new worker completes the jobs",
+                [(info.state, info.result) for info in (job.wait(120) for job in jobs)],
+                [("completed", "ada fr")] * len(jobs))
+
+
+def test_new_input(c: checks.Checks) -> None:
+    for sdk in SDKS:
+        check_new_input(c, sdk)
 
 
 def test_queue_advice(c: checks.Checks) -> None:
@@ -283,5 +384,6 @@ def test_queue_advice(c: checks.Checks) -> None:
 
 if __name__ == "__main__":
     cluster.await_ready()
-    checks.run(test_upgrade, test_ways_to_submit, test_overrides, test_old_sdks, test_deployment, test_receipts,
-               test_python, test_typescript, test_queue_advice, on_failure=cluster.print_logs)
+    checks.run(test_held_schedules, test_upgrade, test_ways_to_submit, test_overrides, test_old_sdks, test_deployment,
+               test_receipts, test_python, test_typescript, test_client_schedules, test_new_input, test_queue_advice,
+               on_failure=cluster.print_logs)

@@ -213,6 +213,13 @@ class Calls:
         self._warn_once = WarnOnce()
         self._read_at = -math.inf  # A wait has last received its job at this time.
         self._explain_at: dict[str, float] = {}  # For each task, one of the waits that use Follow checks for a worker.
+        self._level = 0  # The cluster is known to have reached this feature level.
+
+    def has_level(self, level: int) -> Call[bool]:
+        """Returns True if the cluster has reached a feature level."""
+        if self._level < level:
+            self._level = (yield from self._send("GET", "/v1/cluster"))["feature_level"]
+        return self._level >= level
 
     def _log_warnings(self, request: JobRequest[Any], warnings: Iterable[str]) -> None:
         name, key = task_name(request.spec), unique_key(request)

@@ -16,6 +16,7 @@ from .._common.errors import ApiError
 from .._common.jobs import to_json
 from .._common.log import log
 from .._common.modules import unimported
+from .._common.release import DECLARATIONS_LEVEL
 from .._common.schedules import (CONFIRMATIONS, MODULE_LABEL, NAMESPACE_LABEL, OWNER_LABEL, Definition, Namespace,
                                  ScheduleChanges, ScheduleRequest, with_label, with_owner)
 from . import schedules
@@ -169,7 +170,7 @@ def deploy(calls: Calls, namespace: Namespace, definitions: Sequence[Definition]
     specs = _encode(namespace, definitions)
     # If a former name has a definition too, that schedule is no earlier copy.
     items = [b'{"spec":%b,"former_name":%b}' % (specs[spec["name"]], to_json("" if former in specs else former))
-             for spec, former, _ in definitions]
+             for spec, former, *_ in definitions]
     done: dict[str, Written] = {}
     for attempt in range(ROUNDS_MAX):
         if attempt:
@@ -195,15 +196,23 @@ def deploy(calls: Calls, namespace: Namespace, definitions: Sequence[Definition]
 
 
 def store(calls: Calls, namespace: Namespace, requests: Iterable[ScheduleRequest]) -> Call[ScheduleChanges]:
-    """Creates or replaces the schedules, whatever their owners, and deletes none."""
+    """Creates or replaces the schedules, whatever their owners, and deletes none.
+
+    No deployment updates these schedules, so they omit the retries and limits that their runs can inherit from workers.
+    """
+    definitions = list(map(namespace.define, requests))
+    inheritable = [each for definition in definitions for each in definition.inheritable]
+    if inheritable and not repeated_start.is_active() and (yield from calls.has_level(DECLARATIONS_LEVEL)):
+        for job, name in inheritable:
+            del job[name]
     deployment = {"kind": "OWNER_KIND_NONE", "app": namespace.app or namespace.previous}
-    return deploy(calls, namespace, list(map(namespace.define, requests)), deployment)
+    return (yield from deploy(calls, namespace, definitions, deployment))
 
 
 def synchronize(calls: Calls, namespace: Namespace, definitions: Iterable[Definition], owner: Mapping[str, str],
                 options: Mapping[str, bool]) -> Call[ScheduleChanges]:
     """Makes the definitions the only schedules of their owner, which has the keys "app", "sdk" and "program"."""
     names = {option: f"--{option.replace('_', '-')} (in code, {option}=True)" for option in CONFIRMATIONS}
-    labelled = [Definition(with_owner(spec, module=module, **owner), former) for spec, former, module in definitions]
+    labelled = [Definition(with_owner(each.spec, module=each.module, **owner), each.former) for each in definitions]
     deployment = {"kind": "OWNER_KIND_APP", "prune": True, "option_names": names, **owner, **options}
     return deploy(calls, namespace, labelled, deployment)

@@ -363,6 +363,8 @@ class JobRequest(Generic[R]):
     decode: Callable[[Any], R] | None = field(default=None, compare=False, repr=False)  # It converts the JSON result.
     # These parts of `spec` do not identify a child, because its caller has not specified them. It is not a field.
     _incidental = cast("dict[str, Any] | None", None)
+    # The task's workers declare these fields of `spec`, so a stored schedule can omit them. It is not a field either.
+    _inheritable = cast("dict[str, Any] | None", None)
 
     @staticmethod
     def task(name: str, input: object = None, **options: Unpack[Options]) -> JobRequest[Any]:

@@ -53,6 +53,7 @@ class Definition(NamedTuple):
     spec: dict[str, Any]  # This is the ScheduleSpec of the HTTP API.
     former: str  # This is the result of Namespace.former().
     module: str = ""  # This is the value of MODULE_LABEL.
+    inheritable: Sequence[tuple[dict[str, Any], str]] = ()  # The workers declare these fields of the jobs in `spec`.
 
 
 @dataclass(frozen=True)
@@ -139,8 +140,12 @@ class Namespace:
         if not isinstance(request, ScheduleRequest):
             raise TypeError(f"expected a ScheduleRequest, but got {type(request).__name__}; use "
                             "ScheduleRequest(name, cron, task.request(...))")
-        return Definition(schedule_spec(self, request.name, request.cron, request.job, request.time_zone,
-                                        request.overlap, request.spec), self.former(request.name))
+        spec = schedule_spec(self, request.name, request.cron, request.job, request.time_zone, request.overlap,
+                             request.spec)
+        jobs = [step.job for step in request.job] if isinstance(request.job, Sequence) else [request.job]
+        inheritable = [(part["job"], name) for part, job in zip(spec.get("steps") or [spec], jobs)
+                       for name, value in (job._inheritable or {}).items() if (name, value) in part["job"].items()]
+        return Definition(spec, self.former(request.name), inheritable=inheritable)
 
 
 def _tasks(spec: Mapping[str, Any]) -> list[str]:

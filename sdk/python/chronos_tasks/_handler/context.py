@@ -74,6 +74,14 @@ class Snooze(Exception):
         self.delay_ms = min(max(to_ms(delay), 0), YEAR_MS)
 
 
+class Deferral(Snooze):
+    """The input may be meant for another version of the task, so the worker snoozes the job instead of starting it."""
+
+    def __init__(self, delay: Duration, problem: str) -> None:
+        super().__init__(delay)
+        self.message = f"waiting for a worker that accepts the input: {problem}"
+
+
 class Stopped(BaseException):
     """Raised inside a synchronous handler that must stop. Context.stop_reason gives the cause.
 
@@ -531,7 +539,9 @@ def raised(error: BaseException, final: bool = False) -> dict[str, Any]:
     """Returns the ending of a handler that raised an exception. With `final`, any exception fails the job."""
     cause = deciding(error)
     if isinstance(cause, Snooze) and not final:
-        return {"outcome": "ATTEMPT_OUTCOME_SNOOZED", "retry_after_ms": cause.delay_ms}
+        # The reason of RETURNED lets the job keep its children.
+        own = {**RETURNED, "message": clip(cause.message, MESSAGE_BYTES)} if isinstance(cause, Deferral) else {}
+        return {"outcome": "ATTEMPT_OUTCOME_SNOOZED", "retry_after_ms": cause.delay_ms, **own}
     frames = error.__traceback__
     while frames and is_own(frames.tb_frame):
         frames = frames.tb_next

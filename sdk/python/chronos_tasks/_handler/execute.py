@@ -16,12 +16,15 @@ from .._common.log import log
 from .._common.release import LARGE_RESULTS_LEVEL, SMALL_RESULT_BYTES
 from .._stages.open_transactions import stop_watching, watch_handler
 from .children import returned_child
-from .context import (Completion, Context, Final, InvalidInput, Phase, RetryAfter, Snooze, Stopped, deciding, is_final,
-                      leaves_of, raised)
+from .context import (Completion, Context, Deferral, Final, InvalidInput, Phase, RetryAfter, Snooze, Stopped, deciding,
+                      is_final, leaves_of, raised)
 from .hooks import FailureHook, Hooks, SuccessHook, enter, enter_async, logging_failure
 from .types import TaskTypes, UnknownMember
 
 RESULT_BYTES = 1 << 20
+# The delays of the deferrals double from 1 second up to a maximum. They last 15 minutes, which fits a deployment.
+DEFERRALS_MAX = 20
+DEFERRAL_SECONDS_MAX = 60
 
 
 class Executable(Protocol):
@@ -84,10 +87,33 @@ def _named_input(task: Executable, context: Context) -> dict[str, Any]:
     return arguments
 
 
+def _defer(context: Context, problem: Exception) -> None:
+    """Raises Deferral, unless the job has had its deferrals. A test has no other worker to wait for."""
+    if context.attempt <= DEFERRALS_MAX and not context._assignment.get("is_test"):
+        deferral = Deferral(min(2 ** (context.attempt - 1), DEFERRAL_SECONDS_MAX), str(problem))
+        log.warning("job %s (%s) is %s", context.job_id, context.task, deferral.message)
+        raise deferral from problem
+
+
+def _defer_new_argument(task: Executable, context: Context, error: BaseException) -> None:
+    """Defers the job if its call has failed only because of further arguments.
+
+    That is not known before the call, because a decorator can consume such an argument.
+    """
+    if isinstance(error, TypeError):
+        arguments = _named_input(task, context)
+        known = {name: value for name, value in arguments.items() if name in task._signature.parameters}
+        is_rejected = any(f"unexpected keyword argument '{name}'" in str(error) for name in arguments.keys() - known)
+        if is_rejected and _accepts(task, known) and not _accepts(task, arguments):
+            _defer(context, error)
+
+
 def _arguments(task: Executable, context: Context) -> dict[str, Any]:
     try:
         return task._types.decode_arguments(_named_input(task, context))
     except ValueError as error:
+        if isinstance(error, UnknownMember):
+            _defer(context, error)
         raise (InvalidInput if task._types.strict or isinstance(error, UnknownMember) else Final)(str(error)) from error
 
 
@@ -142,6 +168,7 @@ def _call(task: Executable, context: Context) -> bytes | Handle:
         if inspect.iscoroutine(value):  # A synchronous decorator wraps an async function.
             value = asyncio.run(value)
     except BaseException as error:
+        _defer_new_argument(task, context, error)
         if context._stages and _is_own_failure(error):
             context._stages.finish(_time_for_stages(context, error))
         raise
@@ -162,6 +189,7 @@ async def _call_async(task: Executable, context: Context) -> bytes | Handle:
             await context._stages.finish_async(_time_for_stages(context, error))
         if context._stages and not isinstance(error, GeneratorExit):
             await context._stages.conclude_async()
+        _defer_new_argument(task, context, error)
         raise
     if context._stages:
         await context._stages.conclude_async()

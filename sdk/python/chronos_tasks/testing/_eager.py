@@ -72,7 +72,7 @@ def attempt_of(app: App, request: JobRequest[Any], job_id: str, number: int, fai
                   "labels": spec.get("labels"), "member_of": spec.get("in_batch", ""),
                   "retry_delay_ms": _retry_delay(spec, failures),
                   "kill_grace_ms": spec.get("kill_grace_ms") or KILL_GRACE_MS,
-                  "at_most_once": spec.get("max_attempts") == 1, **request.fields, **fields}
+                  "at_most_once": spec.get("max_attempts") == 1, "is_test": True, **request.fields, **fields}
     context = Context(assignment, notify, inspect.iscoroutinefunction(task.function))
     context._attach(store, task._is_resumable)
     if context.is_async and app in lacking_async_hooks:

@@ -1,7 +1,7 @@
 // Stores definitions of schedules.
 //
-// The node compares the definitions with the stored schedules, and returns the writes or its refusals. This file only sends them.
-// The call timeout applies to each request.
+// The node compares the definitions with the stored schedules, and returns the writes or its refusals. This file sends them, and lets
+// the caller add a refusal. The call timeout applies to each request.
 import { ChronosError, hasCode } from '../common/errors';
 import { camelCase, decode, encode } from '../common/json';
 import { sleep } from '../common/transport';
@@ -47,9 +47,18 @@ interface Write {
   version: number;
 }
 
+/** @internal */
+export interface Refusal {
+  option: string;
+  message: string;
+}
+
+/** @internal Returns a refusal unless a plan may delete the schedules with these names. */
+export type DeletionCheck = (names: ReadonlySet<string>) => Promise<Refusal | undefined>;
+
 interface Plan {
   steps: { name: string; action: string; version: number; write?: Write; error?: Failure; warnings: string[]; restores: boolean; createsPaused: boolean }[];
-  refusals: { option: string; message: string }[];
+  refusals: Refusal[];
   warnings: string[];
 }
 
@@ -188,7 +197,12 @@ function isSettled(plan: Plan | undefined, done: ReadonlyMap<string, Written>): 
 }
 
 /** @internal Makes the cluster match the definitions. */
-export async function deploy(connection: Connection, definitions: readonly Definition[], deployment: Deployment): Promise<ScheduleChanges> {
+export async function deploy(
+  connection: Connection,
+  definitions: readonly Definition[],
+  deployment: Deployment,
+  checkDeletion?: DeletionCheck,
+): Promise<ScheduleChanges> {
   const specs = new Map<string, string>();
   for (const { name, spec } of definitions) {
     if (specs.has(name)) throw new ChronosError('INVALID_ARGUMENT', `schedule ${name} is defined twice; give each schedule its own name`);
@@ -201,6 +215,9 @@ export async function deploy(connection: Connection, definitions: readonly Defin
     if (round > 0) await sleep(Math.random() * BACKOFF_MS * 2 ** round);
     const plan = await planOf(connection, deployment, items);
     if (!plan) continue;
+    const deleted = new Set(plan.steps.filter(({ action }) => action === 'PLAN_ACTION_DELETE').map(({ name }) => name));
+    const refusal = deleted.size > 0 && (await checkDeletion?.(deleted));
+    if (refusal && !plan.refusals.some(({ option }) => option === refusal.option)) plan.refusals.push(refusal);
     check(plan);
     let writes = plan.steps.flatMap(({ write }) => write ?? []);
     // Among concurrent callers, the last one wins.

@@ -1,8 +1,27 @@
 // Combines the job options of an app, a task and a submit.
+import { isDeepStrictEqual } from 'node:util';
+import { sharedByCopies } from '../common/copies';
 import { isContainer } from '../common/paths';
 import type { JobOptions } from '../common/request';
 
 type Fields = Record<string, unknown>;
+
+/** A worker declares these options of its tasks. */
+const DECLARED = ['runTimeoutMs', 'killGraceMs', 'maxAttempts', 'lostAfterMs', 'retry'] as const;
+const origins = sharedByCopies('requestOrigins', () => new WeakMap<JobOptions, { task: JobOptions; given: JobOptions }>());
+
+/** Records the options of a request's task, which its workers declare too, and the options that its caller has given. */
+export function recordOrigin(request: JobOptions, task: JobOptions, given: JobOptions = {}): void {
+  origins.set(request, { task, given: { ...given } });
+}
+
+/** Returns the options of a request that its job would also inherit from a worker. */
+export function inheritableOf(request: JobOptions): (keyof JobOptions)[] {
+  const { task = {}, given = {} } = origins.get(request) ?? {};
+  // A job with one attempt would inherit no retries.
+  const isGiven = (name: keyof JobOptions): boolean => given[name] !== undefined || (name === 'retry' && isGiven('maxAttempts'));
+  return DECLARED.filter((name) => task[name] !== undefined && !isGiven(name) && isDeepStrictEqual(request[name], task[name]));
+}
 
 /** Returns the options that are not undefined. */
 export function defined<Options extends object>(options: Options | undefined): Partial<Options> | undefined {

@@ -4,6 +4,7 @@ import { ChronosError, hasCode } from '../common/errors';
 import { encode } from '../common/json';
 import { LABELS_MAX, type Namespace, NAMESPACE_LABEL } from '../common/namespace';
 import { wireForm, type WithDates } from '../common/options';
+import { DECLARATIONS_LEVEL } from '../common/release';
 import { script } from '../common/repeated-start';
 import { isSteps, type JobOptions, prefixed, specOf, type Step, stepOf } from '../common/request';
 import type * as api from '../common/schema';
@@ -12,8 +13,9 @@ import { snapshot } from '../common/snapshot';
 import { sendable } from '../common/values';
 import type { TaskSchemas } from '../handler/task-schemas';
 import type { Connection } from './connection';
-import { type Definition, deploy, type Deployment, type ScheduleChanges } from './deployment';
+import { type Definition, type DeletionCheck, deploy, type Deployment, type ScheduleChanges } from './deployment';
 import type { Encoder } from './encoder';
+import { inheritableOf } from './inheritance';
 
 /** The other fields of a schedule's definition, such as `timeZone` and `overlap`. */
 export type ScheduleOptions = WithDates<
@@ -53,8 +55,18 @@ export type ScheduleRequest = ScheduleOptions & {
   job: JobOptions | readonly Step[];
 };
 
+/** The options that each job of a schedule could inherit from a worker. */
+type Inheritable = (keyof JobOptions)[][];
+
+function inheritableIn({ job }: ScheduleRequest): Inheritable {
+  return isSteps(job) ? job.map((step) => inheritableOf(step.job)) : [inheritableOf(job)];
+}
+
 /** @internal */
 export class ScheduleCalls {
+  /** The cluster is known to have reached this feature level. */
+  #level = 0;
+
   constructor(
     private readonly client: { readonly namespace: Namespace; readonly schemas: TaskSchemas },
     private readonly connection: Connection,
@@ -64,7 +76,7 @@ export class ScheduleCalls {
 
   /** Creates a schedule, or replaces its definition. */
   async put(request: ScheduleRequest): Promise<api.Schedule> {
-    const definition = await this.#define(request);
+    const definition = await this.#define(request, inheritableIn(request), this.#mayInherit.bind(this));
     const current = script.isRepeated && (await this.get(request.name));
     if (current) return current; // The next deployment may already have changed it.
     await deploy(this.connection, [definition], this.#withoutOwner());
@@ -72,25 +84,33 @@ export class ScheduleCalls {
   }
 
   /** Makes the cluster match the requests. By default, it replaces schedules of any owner, and deletes none. */
-  async putMany(requests: Iterable<ScheduleRequest>, deployment = this.#withoutOwner()): Promise<ScheduleChanges> {
+  async putMany(requests: Iterable<ScheduleRequest>, deployment = this.#withoutOwner(), checkDeletion?: DeletionCheck): Promise<ScheduleChanges> {
     // A process that is replaced after the next deployment would otherwise restore the old schedules.
     if (script.isRepeated) return { created: [], updated: [], deleted: [] };
     const definitions: Definition[] = [];
+    let verdict: Promise<boolean> | undefined;
+    const mayInherit = async (): Promise<boolean> => deployment.kind === 'OWNER_KIND_NONE' && (verdict ??= this.#mayInherit());
     // An iterator can reuse its objects, and the caller can change them while this method waits.
-    for (const request of Array.from(requests, snapshot)) {
+    for (const [request, inheritable] of Array.from(requests, (each) => [snapshot(each), inheritableIn(each)] as const)) {
       try {
-        definitions.push(await this.#define(request));
+        definitions.push(await this.#define(request, inheritable, mayInherit));
       } catch (error) {
         if (!(error instanceof ChronosError)) throw error;
         throw new ChronosError(error.code, `schedule ${this.client.namespace.resolve(request.name)}: ${error.message}`, error.reason, error.status);
       }
     }
-    return deploy(this.connection, definitions, deployment);
+    return deploy(this.connection, definitions, deployment, checkDeletion);
   }
 
   #withoutOwner(): Deployment {
     const { app, previous } = this.client.namespace;
     return { kind: 'OWNER_KIND_NONE', app: app || previous };
+  }
+
+  /** Returns true if jobs inherit the options that workers declare. */
+  async #mayInherit(): Promise<boolean> {
+    if (this.#level < DECLARATIONS_LEVEL) this.#level = (await this.connection.json<{ featureLevel: number }>('GET', '/v1/cluster')).featureLevel;
+    return this.#level >= DECLARATIONS_LEVEL;
   }
 
   /** Returns the schedule with this name in the cluster. */
@@ -114,7 +134,12 @@ export class ScheduleCalls {
     // JSON would omit such a label, and the filter would then match more schedules.
     const unset = Object.entries<unknown>(labels ?? {}).find(([, value]) => value === undefined);
     if (unset) throw new ChronosError('INVALID_ARGUMENT', `labels["${unset[0]}"]: must be a string, but it is undefined`);
-    const request = { namePrefix: namespace.listPrefix(prefix), labels, onlyPaused, onlyUnwell: onlyUnhealthy, pageSize: 500, pageToken: '' };
+    yield* this.listAll({ namePrefix: namespace.listPrefix(prefix), labels, onlyPaused, onlyUnwell: onlyUnhealthy });
+  }
+
+  /** Yields the schedules of all namespaces that match the filters of the API. */
+  async *listAll(filters: object): AsyncGenerator<api.Schedule, void, undefined> {
+    const request = { ...filters, pageSize: 500, pageToken: '' };
     do {
       const page = await this.connection.json<{ schedules: api.Schedule[]; nextPageToken: string }>('POST', '/v1/ListSchedules', request);
       yield* page.schedules;
@@ -151,8 +176,11 @@ export class ScheduleCalls {
     return this.change('PauseSchedule', name, wireForm({ untilMs, reason: options.reason }));
   }
 
-  /** Returns the definition of a schedule. Throws if the input of one of its tasks would not arrive. */
-  async #define({ name, cron, job, ...options }: ScheduleRequest): Promise<Definition> {
+  /**
+   * Returns the definition of a schedule. Throws if the input of one of its tasks would not arrive. No deployment updates the
+   * schedules of a client, so they omit the retries and limits that their runs can inherit from workers.
+   */
+  async #define({ name, cron, job, ...options }: ScheduleRequest, inheritable: Inheritable, mayInherit: () => Promise<boolean>): Promise<Definition> {
     const { namespace } = this.client;
     const steps = isSteps(job) ? job.map((step) => stepOf(step, namespace.queue)).map((step) => ({ ...step, job: snapshot(step.job) })) : undefined;
     const only = isSteps(job) ? undefined : snapshot(specOf(job));
@@ -162,12 +190,16 @@ export class ScheduleCalls {
     const after = Array.isArray(options.after) ? { after: options.after.map(namespace.resolve.bind(namespace)) } : undefined;
     const spec = wireForm({ ...snapshot(options), ...after, name: namespace.resolve(name), cron: [cron].flat(), steps, job: only });
     if (namespace.app && Object.keys(spec.labels ?? {}).length < LABELS_MAX) spec.labels = { ...spec.labels, [NAMESPACE_LABEL]: namespace.app };
-    for (const { task } of only ? [only] : (steps ?? []).map((step) => step.job)) {
+    const jobs = spec.job ? [spec.job] : (spec.steps ?? []).map((step) => step.job);
+    for (const { task } of jobs) {
       const [input, schema] = [task?.input, this.client.schemas.inputOf(task?.name)];
       // A step with `forEach` has no input of its own.
       if (input === undefined || input === null) continue;
       if (schema) await sendable(schema, input, { ...this.encoder.sending(task?.name), omitsDefaults: true });
       else this.encoder.checkInput(input, encode(input, 'the input'), false);
+    }
+    if (inheritable.flat().length > 0 && (await mayInherit())) {
+      for (const [i, each] of jobs.entries()) for (const option of inheritable[i] ?? []) Reflect.deleteProperty(each, option);
     }
     return { name: spec.name, spec: encode(spec, 'the definition'), former: namespace.former(name) };
   }

@@ -124,5 +124,5 @@ export const RETURNED_MESSAGE = 'its worker is draining';
 /** The end of an attempt, as its handler decided it. */
 export type Outcome<Result = unknown> =
   | { outcome: 'completed'; result: Result; child?: ReturnedChild }
-  | { outcome: 'snoozed'; delayMs: number; isDraining?: true }
+  | { outcome: 'snoozed'; delayMs: number; isDraining?: true; deferral?: string }
   | { outcome: 'failed'; message: string; stack: string; final: boolean; delayMs: number };

@@ -109,6 +109,14 @@ export class Snooze extends Error {
   }
 }
 
+/** @internal The input may be meant for another version of the task, so the worker snoozes the job instead of starting it. */
+export class Deferral extends Snooze {
+  constructor(delayMs: number, problem: string) {
+    super(delayMs);
+    this.message = `waiting for a worker that accepts the input: ${problem}`;
+  }
+}
+
 /** The causes for which a worker asks a handler to stop. */
 export type StopCause = 'cancelled' | 'timeout' | 'shutdown' | 'lost';
 

@@ -2,7 +2,7 @@
 import { inspect } from 'node:util';
 import { AS_CHILD, isHandle, rejectHandles, rejectRequests } from '../common/children';
 import type { Context, Outcome } from '../common/context';
-import { Final, InvalidStage, RetryAfter, Snooze, Stopped } from '../common/errors';
+import { Deferral, Final, InvalidStage, RetryAfter, Snooze, Stopped } from '../common/errors';
 import { encode, lostCollection } from '../common/json';
 import { CHILDREN_LEVEL, LARGE_RESULTS_LEVEL, SMALL_RESULT_BYTES } from '../common/release';
 
@@ -93,6 +93,7 @@ export function outcomeOfError(thrown: unknown): Outcome<never> {
   const failed = { outcome: 'failed', stack: `${stack}\n`, final: false, delayMs: 0 } as const;
   try {
     const error = decisive(thrown);
+    if (error instanceof Deferral) return { outcome: 'snoozed', delayMs: error.delayMs, deferral: printable(error.message, 1024) };
     if (error instanceof Snooze) return { outcome: 'snoozed', delayMs: Math.ceil(error.delayMs) };
     const final = error instanceof Final || isInvalidStage(error);
     // In a report, a delay of 0 selects the job's retry policy.

@@ -2,7 +2,8 @@
 import { types } from 'node:util';
 import type { Context, Outcome, TaskContext, TaskHandler } from '../common/context';
 import { UnknownMember } from '../common/conversion';
-import { ChronosError, Final, RetryAfter } from '../common/errors';
+import { current } from '../common/current';
+import { ChronosError, Deferral, Final, RetryAfter } from '../common/errors';
 import { decode, reencode } from '../common/json';
 import { around, type Hook, type Middleware } from '../common/middleware';
 import type { DeclaredOptions } from '../common/request';
@@ -44,6 +45,19 @@ class Undecodable extends Final {}
 /** Throws the error of a value that is invalid as an instance of `type`, and any other error as it is. */
 function rethrowAs(type: typeof Final, error: unknown): never {
   throw error instanceof ChronosError && error.code === 'INVALID_ARGUMENT' ? new type(error.message) : error;
+}
+
+/** The delays of the deferrals double from 1 second up to a maximum. They last 15 minutes, which fits a deployment. */
+const DEFERRALS_MAX = 20;
+const DEFERRAL_MS_MAX = 60_000;
+
+/** Throws Deferral, unless the job has had its deferrals. A test has no other worker to wait for. */
+function defer({ attempt, jobId, task }: Context, problem: string): void {
+  const link = current.getStore()?.attempt?.link;
+  if (attempt > DEFERRALS_MAX || !link || link.destination) return;
+  const deferral = new Deferral(Math.min(1000 * 2 ** (attempt - 1), DEFERRAL_MS_MAX), problem);
+  link.log(`job ${jobId} (${task}) is ${deferral.message}`);
+  throw deferral;
 }
 
 export class Registry {
@@ -154,9 +168,10 @@ export class Registry {
     const handler = this.tasks.get(task)?.handler;
     if (!handler) throw new Error(`the app has no handler for the task "${task}"`);
     if (!this.schemas.inputOf(task) && !(inputTasks && this.schemas.convertsInputs)) return handler(input as never, context);
-    const decoded = this.decode(context, inputTasks).catch((error: unknown) =>
-      rethrowAs(this.schemas.isStrict || error instanceof UnknownMember ? Undecodable : Final, error),
-    );
+    const decoded = this.decode(context, inputTasks).catch((error: unknown) => {
+      if (error instanceof UnknownMember) defer(context, error.message);
+      return rethrowAs(this.schemas.isStrict || error instanceof UnknownMember ? Undecodable : Final, error);
+    });
     return decoded.then(({ value }) => handler(value as never, context));
   }
 

@@ -71,7 +71,9 @@ const STOP_FIELDS: Record<StopCause, string> = {
   shutdown: '"outcome":"ATTEMPT_OUTCOME_RELEASED"',
   lost: '"outcome":"ATTEMPT_OUTCOME_RELEASED"',
 };
-const RETURNED_FIELDS = `"outcome":"ATTEMPT_OUTCOME_SNOOZED","reason":"FAILURE_REASON_INTERRUPTED","message":"${RETURNED_MESSAGE}"`;
+/** The worker snoozes the job, and not its handler, so the job keeps its children. */
+const INTERRUPTED_FIELDS = '"outcome":"ATTEMPT_OUTCOME_SNOOZED","reason":"FAILURE_REASON_INTERRUPTED"';
+const RETURNED_FIELDS = `${INTERRUPTED_FIELDS},"message":"${RETURNED_MESSAGE}"`;
 
 function assignmentOf(held: Held): Assignment {
   return (held.assignment ??= { ...(JSON.parse(held.text) as Assignment), input: null, inputs: null, checkpoint: null });
@@ -101,6 +103,7 @@ export function outcomeFields(outcome: Outcome<string>): string {
       }
       return `"outcome":"ATTEMPT_OUTCOME_COMPLETED"${outcome.result === 'null' ? '' : `,"result":${outcome.result}`}`;
     case 'snoozed':
+      if (outcome.deferral) return `${INTERRUPTED_FIELDS},"message":${JSON.stringify(outcome.deferral)},"retry_after_ms":${outcome.delayMs}`;
       return outcome.isDraining ? RETURNED_FIELDS : `"outcome":"ATTEMPT_OUTCOME_SNOOZED","retry_after_ms":${outcome.delayMs}`;
     case 'failed':
       return (

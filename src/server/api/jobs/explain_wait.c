@@ -97,6 +97,14 @@ static bool was_snoozed(const Chronos__Internal__V1__JobRecord *rec) {
            rec->earlier->items[count - 1]->end == CHRONOS__V1__ATTEMPT_END__ATTEMPT_END_SNOOZED;
 }
 
+static void state_snoozed(const struct waiting *w, const char *until) {
+    const char *message = w->rec->earlier->items[w->rec->earlier->n_items - 1]->message;
+
+    explain_state(w->x, SITUATION(DELAYED), "was snoozed until %s", until);
+    if (message[0] != '\0')
+        explain_detail(w->x, "Its worker reported: %.*s", (int) strcspn(message, "\n"), message);
+}
+
 static void state_unique_key(const struct waiting *w) {
     const struct fsm_job *j = fsm_job_find(w->fsm, fsm_unique_oldest(w->fsm, w->job));
     const char *holder = explain_id(w->x, j->seq);
@@ -132,7 +140,7 @@ static bool state_holds(const struct waiting *w) {
     if (w->job->holds == FSM_HOLD_APPROVAL)
         explain_approval(w->x, rec);
     if ((w->job->holds & FSM_HOLD_TIME) && was_snoozed(rec))
-        explain_state(w->x, SITUATION(DELAYED), "was snoozed until %s", until);
+        state_snoozed(w, until);
     else if ((w->job->holds & FSM_HOLD_RETRY) && rec->attempt == 0)
         state_resubmitted(w, until);
     else if (w->job->holds & FSM_HOLD_RETRY)

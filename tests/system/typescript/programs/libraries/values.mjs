@@ -8,7 +8,7 @@ import { inspect } from 'node:util';
 import { App } from 'chronos-tasks';
 import { capture, eager, run } from 'chronos-tasks/testing';
 import { z } from 'zod';
-import { withApp } from '../support.mjs';
+import { until, withApp } from '../support.mjs';
 
 let state = Number(process.env.SEED ?? 1);
 const below = (n) => Math.floor(((state = (state * 48271) % 2147483647) / 2147483647) * n);
@@ -184,17 +184,21 @@ test('a value that would change causes a warning, and is rejected with strict', 
   await assert.rejects(run(app, app.task('date', () => at).request()), /the result has an instance of Date/);
 });
 
-withApp('an input from a newer program is retried, and with strict every invalid input is', async ({ queue, remote }) => {
+withApp('an input from a newer program is deferred, and with strict every other invalid input is retried', async ({ queue, remote }) => {
   const input = z.strictObject({ size: z.enum(['small']), by: z.discriminatedUnion('kind', [z.object({ kind: z.literal('air') })]) });
   const valid = { size: 'small', by: { kind: 'air' } };
   const values = [{ ...valid, size: 'large' }, { ...valid, note: '' }, { ...valid, by: { kind: 'sea' } }, { ...valid, by: 7 }, {}];
-  for (const [strict, expected] of [[false, [2, 2, 2, 1, 1]], [true, [2, 2, 2, 2, 2]]]) {
+  for (const [strict, expected] of [[false, [1, 1]], [true, [2, 2]]]) {
     const app = new App({ namespaced: false, strict });
     app.task('ship', { input }, () => {});
     const worker = app.start({ queues: [queue], log: () => {} });
     const jobs = await remote('ship', { retry: { times: 1, delayMs: 1 } }).submitMany(values);
-    const finished = await Promise.all(jobs.map((job) => job.wait())).finally(() => worker.stop());
-    assert.deepEqual(finished.map(({ attempt }) => attempt), expected);
+    const firstEnd = async (job) => {
+      await until(async () => (await job.info()).earlierAttempts.length > 0);
+      return (await job.cancel()).earlierAttempts[0].end;
+    };
+    const outcomes = jobs.map((job, i) => (i < 3 ? firstEnd(job) : job.wait().then(({ attempt }) => attempt)));
+    assert.deepEqual(await Promise.all(outcomes).finally(() => worker.stop()), [...Array(3).fill('ATTEMPT_END_SNOOZED'), ...expected]);
   }
 });
 
