@@ -151,11 +151,14 @@ int schedule_try_pause(struct client *c, const char *name, bool paused, const ch
     return r;
 }
 
-enum schedule_pause schedule_own_pause(const Chronos__V1__Schedule *s) {
-    if (!s->paused || s->pause_scope == CHRONOS__V1__PAUSE_SCOPE__PAUSE_SCOPE_ALL_SCHEDULES)
-        return SCHEDULE_PAUSE_OFF;
-    return s->pause_scope == CHRONOS__V1__PAUSE_SCOPE__PAUSE_SCOPE_ALL_WORK ? SCHEDULE_PAUSE_UNSAID
-                                                                            : SCHEDULE_PAUSE_ON;
+bool schedule_has_own_pause(const Chronos__V1__Schedule *s) {
+    if (s->own_pause)
+        return s->own_pause->paused;
+    return s->paused && s->pause_scope != CHRONOS__V1__PAUSE_SCOPE__PAUSE_SCOPE_ALL_SCHEDULES;
+}
+
+bool schedule_hides_own_pause(const Chronos__V1__Schedule *s) {
+    return s->pause_scope == CHRONOS__V1__PAUSE_SCOPE__PAUSE_SCOPE_ALL_WORK;
 }
 
 /* ---- lists ------------------------------------------------------------------------------------

@@ -28,8 +28,10 @@ int schedule_try_delete(struct client *c, const char *name, uint64_t version, bo
 /* Pause it until it is resumed, or resume it. As cli_try. */
 int schedule_try_pause(struct client *c, const char *name, bool paused, const char *reason,
                        struct client_error *reterr) _must_check_;
-/* Whether it has a pause of its own. UNSAID: the pause of the whole cluster hides that. */
-enum schedule_pause schedule_own_pause(const Chronos__V1__Schedule *s);
+/* Returns true if @s has a pause of its own, whether or not the cluster is paused. */
+bool schedule_has_own_pause(const Chronos__V1__Schedule *s);
+/* Returns true if the reason and the end in @s are those of a pause of the whole cluster. */
+bool schedule_hides_own_pause(const Chronos__V1__Schedule *s);
 
 /* Which schedules a command is about. */
 struct schedule_filter {

@@ -105,15 +105,12 @@ static void fill(struct calendar_file *file, Chronos__V1__Calendar *c) {
     c->day_count = (uint32_t) c->n_days;
 }
 
-/* Returns the day up to which @file is complete. Recurring events never end, so they limit no new
- * calendar, and extend no calendar to which they are added. */
-static int32_t complete_day(const struct calendar_file *file, bool adds, int32_t today) {
+/* Returns the day up to which @file is complete, or 0 if it has only recurring events. */
+static int32_t complete_day(const struct calendar_file *file, int32_t today) {
     int32_t last = CALENDAR_DAY_MAX;
 
-    if (file->is_cut && file->last_listed_day >= today - LISTED_AGE_DAYS_MAX)
-        return file->last_listed_day;
-    if (file->is_cut && adds)
-        return 0;
+    if (file->is_cut)
+        return file->last_listed_day >= today - LISTED_AGE_DAYS_MAX ? file->last_listed_day : 0;
     while (last > 0 && !file->labels[last])
         last--;
     return last;
@@ -294,7 +291,7 @@ static int run_set(void *values, char **rest, size_t rest_count) {
     c.name = rest[0];
     fill(&file, &c);
     c.complete_until =
-        calendar_print_date(v->complete_until ? day : complete_day(&file, v->adds, today), date);
+        calendar_print_date(v->complete_until ? day : complete_day(&file, today), date);
     parsed.calendar = &c;
     if (!v->dry_run)
         r = v->adds ? add(&v->common, &c) : store(v, &c);
@@ -324,7 +321,7 @@ static const struct arg_option set_options[] = {
     {"sharing", 0, ARG_CHOICE, NULL, "whether other teams may use the calendar", "unchanged",
      sharing_names, AT(sharing), 0, 0},
     FLAG_OPTION("remove-upcoming", 0, AT(remove_upcoming),
-                "remove upcoming days of a calendar in use, even in periods that the files omit"),
+                "allow the removal of upcoming days from a calendar in use"),
     CLI_VERSION_OPTION,
     CLI_CREATE_ONLY_OPTION,
     STRING_OPTION(

@@ -34,11 +34,13 @@ struct matches {
 
 static void report_deleted(const struct delete_values *v, const char *name,
                            const Chronos__V1__Schedule *s) {
+    const char *reason = s && !schedule_hides_own_pause(s) ? s->pause_reason : "";
+
     if (s && s->spec)
         owner_warn_of_deletion(s);
-    if (s && schedule_own_pause(s) == SCHEDULE_PAUSE_ON)
+    if (s && schedule_has_own_pause(s))
         text_warn("%s was paused%s%s; a new schedule of this name will not be", name,
-                  s->pause_reason[0] ? ": " : "", s->pause_reason);
+                  reason[0] ? ": " : "", reason);
     if (s && s->postponed_tick_ms != 0)
         text_warn("%s: its postponed run of %s was dropped", name,
                   schedule_print_instant(s->postponed_tick_ms, (char[SCHEDULE_INSTANT_BYTES]){0}));

@@ -119,7 +119,7 @@ static int restore_one(struct client *c, const struct deleted_values *v, char *n
                   name, s->owner->name);
     if (v->common.output == CLI_JSON)
         return cli_print_message(&s->base);
-    if (schedule_own_pause(s) == SCHEDULE_PAUSE_ON)
+    if (schedule_has_own_pause(s))
         printf("%s restored; it is paused\n", name);
     else
         printf("%s restored; next run %s\n", name, schedule_next_text(s, next, sizeof(next)));

@@ -18,7 +18,8 @@ static void alarms(struct replica *r, const struct alarm_sink *out) {
         if (c->users == 0 || c->days_count == 0 || calendar_complete_day(c) > limit)
             continue;
         alarm_set(&x, ALARM_CALENDAR, c->name, "the calendar %s is in use and has %s after %s",
-                  c->name, c->complete_day != 0 ? "only the dates of recurring events" : "no date",
+                  c->name,
+                  calendar_has_recurring_tail(c) ? "only the dates of recurring events" : "no date",
                   calendar_print_date(calendar_complete_day(c), date));
         alarm_emit(out, &x);
     }

@@ -21,20 +21,18 @@ struct export {
     struct arena arena;
     struct schedule_list list;
     bool is_crontab;
-    bool pauses_hidden;
     bool values_masked;
 };
 
 static int export_one(void *arg, const Chronos__V1__Schedule *s) {
     struct export *x = arg;
     Chronos__V1__ScheduleSpec *spec = schedule_spec_copy(s->spec, &x->arena);
-    enum schedule_pause pause = schedule_own_pause(s);
+    enum schedule_pause pause = schedule_has_own_pause(s) ? SCHEDULE_PAUSE_ON : SCHEDULE_PAUSE_OFF;
+    const int64_t until_ms = s->own_pause ? s->own_pause->until_ms : s->paused_until_ms;
 
     if (x->is_crontab && cron_entry_is_retired(spec))
         pause = SCHEDULE_PAUSE_ON;
-    if (pause == SCHEDULE_PAUSE_UNSAID)
-        x->pauses_hidden = true;
-    if (pause == SCHEDULE_PAUSE_ON && s->paused_until_ms > 0)
+    if (pause == SCHEDULE_PAUSE_ON && until_ms > 0)
         fprintf(stderr, "chronos: %s: the end time of its pause is not exported\n", spec->name);
     x->values_masked = x->values_masked || masked_any_in_schedule(spec);
     schedule_spec_strip(spec);
@@ -48,15 +46,6 @@ static int write_out(const struct export_values *v, struct export *x) {
     struct buf b = {.max = EXPORT_BYTES_MAX};
     size_t left_out = 0;
 
-    if (x->pauses_hidden && v->crontab)
-        return cli_error(
-            "the pause of the whole cluster hides which schedules are paused, so cron would start "
-            "those too. Run \"chronos schedule pause --all\" and \"chronos cluster resume\", and "
-            "repeat the export");
-    if (x->pauses_hidden)
-        fprintf(stderr,
-                "chronos: the whole cluster is paused, so the pauses of individual schedules are "
-                "not exported\n");
     if (x->values_masked)
         fprintf(
             stderr,

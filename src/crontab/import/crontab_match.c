@@ -47,12 +47,12 @@ Chronos__V1__ScheduleSpec *match_add_stored(struct import *m, const Chronos__V1_
     schedule_spec_strip(spec);
     schedule_list_add(&m->ours, spec, "", SCHEDULE_PAUSE_UNSAID, &m->arena);
     must_do(bytesmap_put(&m->stored, slice_of_text(spec->name), spec));
-    if (schedule_own_pause(s) == SCHEDULE_PAUSE_ON)
+    if (schedule_has_own_pause(s) && !schedule_hides_own_pause(s))
         must_do(bytesmap_put(&m->paused, slice_of_text(spec->name),
                              must_have(arena_strdup(&m->arena, s->pause_reason))));
-    m->hides_pauses = m->hides_pauses || schedule_own_pause(s) == SCHEDULE_PAUSE_UNSAID;
-    m->is_cluster_paused = m->is_cluster_paused || m->hides_pauses ||
-                           (s->paused && schedule_own_pause(s) == SCHEDULE_PAUSE_OFF);
+    m->hides_pauses = m->hides_pauses || schedule_hides_own_pause(s);
+    m->is_cluster_paused =
+        m->is_cluster_paused || m->hides_pauses || (s->paused && !schedule_has_own_pause(s));
     return spec;
 }
 
@@ -97,7 +97,8 @@ static int take_stored(void *arg, const Chronos__V1__Schedule *s) {
         (void) match_add_stored(m, s);
     else if (!cron_entry_is_retired(spec))
         schedule_list_add(&m->others, schedule_spec_copy(spec, &m->arena), "",
-                          schedule_own_pause(s), &m->arena);
+                          schedule_has_own_pause(s) ? SCHEDULE_PAUSE_ON : SCHEDULE_PAUSE_OFF,
+                          &m->arena);
     return 0;
 }
 

@@ -13,7 +13,8 @@
 #define CALENDAR_NAME_BYTES_MAX 64
 #define CALENDAR_DAYS_MAX 10000
 #define CALENDAR_LABEL_BYTES_MAX 80
-#define CALENDAR_DAY_MAX 84005 /* 2199-12-31 */
+#define CALENDAR_DAY_MAX 84005                   /* 2199-12-31 */
+#define CALENDAR_ONLY_RECURRING CALENDAR_DAY_MAX /* as complete_day: no date is listed */
 #define CALENDAR_DATE_BYTES 11
 #define CALENDAR_ALL_WEEKDAYS 0x7fU
 
@@ -32,10 +33,16 @@ struct calendars {
     size_t count;
 };
 
+/* Returns true if @c has listed dates, and later ones that come only from recurring events. */
+static inline bool calendar_has_recurring_tail(const struct calendar *c) {
+    return c->complete_day != 0 && c->complete_day != CALENDAR_ONLY_RECURRING;
+}
+
 /* Returns the last day up to which @c has all its dates, or 0 if it has no date. */
 static inline int32_t calendar_complete_day(const struct calendar *c) {
-    return c->complete_day != 0 || c->days_count == 0 ? c->complete_day
-                                                      : c->days[c->days_count - 1];
+    if (calendar_has_recurring_tail(c))
+        return c->complete_day;
+    return c->days_count > 0 ? c->days[c->days_count - 1] : 0;
 }
 
 /* "sun" to "sat". */

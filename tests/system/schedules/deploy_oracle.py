@@ -15,7 +15,12 @@ Guarded   A deployment is rejected if it lacks an option that it needs, and the 
                                   module that exists but is not imported
             --keep-omitted        if it creates a schedule with the job of one that its owner keeps but it does not
                                   define; or if, without a prune, it defines only other schedules than its owner's,
-                                  and has a directory or one of their files
+                                  and has a directory or one of their files; or if it defines some of its owner's
+                                  schedules, has no --label, and creates one with the file and times of a running one
+                                  that it keeps but does not define; or if it defines none, and creates one with the
+                                  file name and job of a running schedule of another source
+          It is also rejected if it removes a schedule that has a last completed tick, and creates an unpaused one with
+          the same job. That error names `schedule rename`.
 Accepted  Every other deployment succeeds.
 Atomic    A rejected deployment changes nothing.
 Reported  An apply that takes schedules from another source names those that remain with it.
@@ -33,6 +38,7 @@ Portable  `schedule apply` accepts every export.
 import collections
 import dataclasses
 import re
+import zlib
 from collections.abc import Iterable
 
 from tests.system.lib.generated import Violation
@@ -98,6 +104,11 @@ class Command:
         return self.is_app or "--prune" in self.options
 
 
+def is_periodic(job: str) -> bool:
+    """Returns true if the schedules with this job tick every second. The others are manual."""
+    return zlib.crc32(job.encode()) % 3 == 0
+
+
 def has_label(schedule: str) -> bool:
     """Returns true if the schedule has the label that --label selects."""
     return ord(schedule[-1]) % 2 == 0
@@ -141,8 +152,30 @@ class Oracle:
         return bool(files & command.unimported if command.passed is None else files - command.passed - {""})
 
     def renames(self, command: Command, stored: Cluster) -> bool:
-        kept = self.owned_by(command.name) - command.schedules - self.removed(command)
-        return bool({stored[s].job for s in kept} & {job for s, job in command.jobs.items() if s not in stored})
+        new = {s: job for s, job in command.jobs.items() if s not in stored}
+        owned = self.owned_by(command.name)
+        kept = owned - command.schedules - self.removed(command)
+        running = {s for s in self.owners.keys() - command.schedules
+                   if is_periodic(stored[s].job) and not stored[s].paused}
+        if {stored[s].job for s in kept} & set(new.values()):
+            return True
+        if owned & command.schedules:
+            files = {command.files[s] for s, job in new.items() if is_periodic(job)} - {""}
+            return "--label" not in command.options and any(self.files[s] in files for s in kept & running)
+        copies = {(command.files[s], job) for s, job in new.items() if command.files[s] and not command.is_app}
+        return any(self.owners[s] not in self.apps and (self.files[s], stored[s].job) in copies
+                   for s in running - owned)
+
+    def last_pruned(self, name: str, owner: str) -> Deleted | None:
+        """Returns the deleted schedule that returns if the owner defines this name."""
+        last = next((d for d in reversed(self.deleted[name]) if d.owner == owner), None)
+        return last if last and last.is_pruned else None
+
+    def replaced(self, command: Command, stored: Cluster) -> set[str]:
+        """Returns the removed schedules whose job would run again without its last completed tick."""
+        jobs = {job for s, job in command.jobs.items()
+                if s not in stored and not ((last := self.last_pruned(s, command.name)) and last.state.paused)}
+        return {s for s in self.removed(command) if stored[s].completed_ms and stored[s].job in jobs}
 
     def may_share_source(self, command: Command) -> bool:
         owned = self.owned_by(command.name)
@@ -158,7 +191,8 @@ class Oracle:
                  "--prune-paused": any(stored[s].paused for s in removed),
                  "--prune-whole-source": removed and (not self.owned_by(command.name) & command.schedules
                                                       or self.omits_file(command)),
-                 "--keep-omitted": self.renames(command, stored) or self.may_share_source(command)}
+                 "--keep-omitted": self.renames(command, stored) or self.may_share_source(command),
+                 "schedule rename": self.replaced(command, stored)}
         return [option for option, is_needed in needs.items() if is_needed and option not in command.options]
 
     def record(self, change: Change, is_pruned: bool) -> None:
@@ -180,8 +214,7 @@ class Oracle:
 
     def judge_creation(self, name: str, owner: str, change: Change) -> None:
         state = change.after[name]
-        last = next((d for d in reversed(self.deleted[name]) if d.owner == owner), None)
-        if last and last.is_pruned:
+        if last := self.last_pruned(name, owner):
             self.deleted[name].remove(last)
             self.counts.update({"returns": 1, "returns with a pause": last.state.paused,
                                 "returns with a completed tick": last.state.completed_ms > 0})

@@ -217,6 +217,9 @@ def test_listed_dates(c: checks.Checks, w: World) -> None:
     recurring, listed = ("BEGIN:VCALENDAR\nBEGIN:VEVENT\nDTSTART:" + x + "\nEND:VEVENT\nEND:VCALENDAR\n"
                          for x in ("20271225\nRRULE:FREQ=YEARLY", "20270402"))
     c.equal("recurring events alone are complete", change("set", recurring), "")
+    for more in recurring.replace("1225", "1231"), "sat":
+        c.equal("also after an addition without listed dates", change("add", more), "")
+    c.equal("added dates limit them", change("add", "2027-04-01"), "2027-04-01")
     c.equal("listed events limit them", change("set", recurring + listed), "2027-04-02")
     w.create("mixed", "mixed", FRIDAYS)
     c.check("their end raises the alarm", has_alarm(True))
@@ -247,7 +250,7 @@ def test_scopes(c: checks.Checks, w: World) -> None:
     w.cli("calendar", "set", "own", "-", stdin=b"sat\n", env=team)
     w.cli("schedule", "create", "own", "-c", "@yearly", "--queue", "team", "--skip-days", "own", "--", "true", env=team)
     c.equal("a team changes a calendar that only it uses",
-            w.error("calendar", "set", "own", "-", stdin=b"sun\n", env=team), "")
+            w.error("calendar", "set", "own", "-", "--remove-upcoming", stdin=b"sun\n", env=team), "")
     w.cli("schedule", "update", "weekly", "--unset", "skip-days", "--skip-days", "own", env=admin)
     for args in (("set", "own", "-"), ("set", "easter", "-"), ("delete", "easter")):
         error = w.error("calendar", *args, stdin=b"mon\n", env=team)

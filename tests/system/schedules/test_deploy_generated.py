@@ -20,14 +20,13 @@ import os
 import re
 import shutil
 import time
-import zlib
 
 from tests.system.lib import generated, node_sdk, processes
 from tests.system.lib.cluster import BIN
 from tests.system.lib.fixture import Fixture
 from tests.system.lib.task_worker import TaskWorker
 from tests.system.schedules import deploy_apps
-from tests.system.schedules.deploy_oracle import Change, Command, Oracle, Stored, has_label
+from tests.system.schedules.deploy_oracle import Change, Command, Oracle, Stored, has_label, is_periodic
 
 TEAMS = ("red", "green", "blue")
 APPS = {"shop": deploy_apps.Python, "blog": deploy_apps.TypeScript}
@@ -116,7 +115,7 @@ class Deployment:
 
 
 def cron_of(job):
-    return EVERY_SECOND if zlib.crc32(job.encode()) % 3 == 0 else MANUAL
+    return EVERY_SECOND if is_periodic(job) else MANUAL
 
 
 def now_ms():
@@ -260,8 +259,11 @@ class Sequence:
 
     def op_delete(self, team, number):
         if (name := self.pick(team, number)) in self.stored():
-            self.oracle.judge_deletion(name, self.observe(self.w.cluster.cli, "schedule", "delete", name))
-            self.counts.update({"deletions by hand": 1})
+            self.delete(name)
+
+    def delete(self, name):
+        self.oracle.judge_deletion(name, self.observe(self.w.cluster.cli, "schedule", "delete", name))
+        self.counts.update({"deletions by hand": 1})
 
     def op_restore(self, number):
         if names := sorted(name for name, records in self.oracle.deleted.items() if records):
@@ -389,6 +391,11 @@ class Sequence:
         for command, run in self.deployments(team, words):
             while (advice := self.deploy(command, run, "twice" in words)) and "insist" in words:
                 command = dataclasses.replace(command, options=command.options | advice)
+            if "insist" in words and (replaced := self.oracle.replaced(command, self.stored())):
+                self.counts.update({"replacements after a deletion": 1})
+                for name in sorted(replaced):
+                    self.delete(name)
+                self.deploy(command, run, "twice" in words)
         self.history[team].append(copy.deepcopy(self.teams[team]))
 
     def op_worker(self, team, *words):

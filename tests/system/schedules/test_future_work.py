@@ -66,11 +66,11 @@ def test_calendars(c: Checks, w: World) -> None:
         w.says(c, f"calendar {line} - --dry-run", "sun", stdin="sun\n", quiet=True)
     w.says(c, f"calendar set days - --dry-run --timeout 100ms --address {silent_address()}",
            "cannot check which days", stdin="sun\n")
-    for days, lost in (f"sun\n{day(7)}\n", f"2 upcoming dates.*{day(0)}"), (f"{day(0)}..{day(7)}", "every week"):
-        w.says(c, "calendar set days -", "--remove-upcoming: is required", lost, "chronos calendar add days",
-               stdin=days, code=1)
-    w.says(c, "calendar set days -", f"no longer skip them: {day(6)};", stdin=f"sat,sun\n{day(0)}\n{day(7)}\n")
-    w.cli("calendar", "add", "days", "-", stdin=day(6).encode())
+    for days, lost in ((f"sun\n{day(7)}\n", f"sat, {day(0)}, {day(6)}"), (f"sun\n{day(0)}..{day(7)}", "sat"),
+                       (f"sat,sun\n{day(0)}\n{day(7)}\n", day(6))):
+        w.says(c, "calendar set days -", "--remove-upcoming: is required", f"days: {lost};",
+               "chronos calendar add days", stdin=days, code=1)
+    w.says(c, "calendar set days -", "3 dates", stdin=f"sat,sun\n{day(0)}\n{day(6)}\n{day(7)}\n", quiet=True)
     w.says(c, "calendar set days - --remove-upcoming", f"no longer skip them: sat, {day(0)}, {day(6)};",
            "chronos calendar add days", stdin=f"sun\n{day(7)}\n")
     found = json.loads(w.cli("calendar", "set", "days", "-", "--remove-upcoming", "--json", stdin=day(8).encode()))
@@ -120,6 +120,31 @@ def test_definitions(c: Checks, w: World) -> None:
     w.says(c, ("schedule", "update", "stored", "--cron", "0 8 * * sat"), "skip every day", code=2)
     for verb in "pause", "export", "delete":
         w.says(c, f"schedule {verb} stored")
+
+
+def test_upstream_times(c: Checks, w: World) -> None:
+    def create(name, *options, code=0):
+        w.says(c, ("schedule", "create", name, *options, "--paused", "--", "true"), "no tick in common" * (code != 0),
+               code=code)
+
+    for name, cron in {"two": "0 2 * * *", "three": "0 3 * * *", "hourly": "0 * * * *", "half": "30 * * * *",
+                       "leap": "0 2 29 2 *", "monday": "0 2 * * mon", "manual": "@manual"}.items():
+        create(name, "--cron", cron, "--tz", "Europe/Berlin")  # Once a year, 02:00 moves to 03:00.
+    create("relay", "--after", "three")
+    for a, b, code in (("two", "three", 2), ("two", "relay", 2), ("hourly", "half", 2), ("two", "hourly", 0),
+                       ("leap", "monday", 0), ("three", "relay", 0), ("two", "manual", 0)):
+        create(f"{a}-{b}", "--after", a, "--after", b, code=code)
+    w.says(c, "schedule update two-hourly --merge --after half", "no tick in common", code=2)
+    for name in "two", "hourly":  # Each edit but the last leaves no common tick.
+        w.says(c, ("schedule", "update", name, "--cron", "15 2 * * *"))
+        w.says(c, f"schedule update two-hourly --description {name}")
+
+    apply, join = "schedule apply -f -", {"after": ["a", "b"]}
+    apart = {"a": {"cron": "0 2 1 1 *"}, "b": {"cron": "0 3 1 1 *"}}
+    w.says(c, apply, "no tick in common", "nothing was changed", stdin=files(**apart, join=join), code=2)
+    w.says(c, apply, stdin=files(**apart))
+    w.says(c, apply, "1 to create, 1 to change", stdin=files(a=apart["a"], b=apart["a"], join=join))
+    w.cli("schedule", "delete", "join", "a", "b", "two-hourly", "two-manual", "two")
 
 
 def test_edits(c: Checks, w: World) -> None:
@@ -182,7 +207,7 @@ def test_completed_ticks(c: Checks, w: World) -> None:
         w.says(c, prune + option, "warning: export: .*renamed .*will not have its last completed tick",
                f"chronos schedule {remedy}", stdin=files(kept=daily, renamed=daily))
 
-    load = {"cron": "0 3 29 2 *", "job": {"shell": 'load --since "$CHRONOS_LAST_COMPLETED_TICK"'}}
+    load = {"cron": "0 3 29 2 *", "job": {"shell": "./load"}}
     w.says(c, prune, stdin=files(kept=daily, load=load))
     w.cli("schedule", "set-completed", "load", "2020-01-03")
     w.says(c, prune, "chronos schedule rename load ingest", "chronos schedule delete load",
@@ -224,6 +249,13 @@ def test_stops(c: Checks, w: World) -> None:
     w.says(c, "schedule resume stopped", "stopped resumed")
     w.says(c, "cluster pause", "no jobs start and no schedules fire")
     w.says(c, "cluster resume", "has resumed")
+    w.cli("schedule", "create", "held", "--cron", "@yearly", "--paused", "--", "true")
+    exports = ("schedule", "export"), ("schedule", "export", "held", "stopped")
+    before = [w.cli(*args) for args in exports]
+    w.cli("cluster", "pause")
+    c.equal("an export has the same pauses while the cluster is paused", [w.cli(*args) for args in exports], before)
+    w.says(c, "schedule delete held", "held was paused;")
+    w.cli("cluster", "resume")
     w.says(c, "cluster drain 1", "no new jobs")
     w.says(c, "cluster undrain 1", "new jobs again")
     for task in "", " --task send":
@@ -275,6 +307,7 @@ def test_workers(c: Checks, _: World) -> None:
 REPORTS = {
     test_calendars: "SetCalendar AddCalendarDays DeleteCalendar",
     test_definitions: "CreateSchedule",
+    test_upstream_times: "",
     test_edits: "UpdateSchedule RenameSchedule",
     test_endings: "",
     test_deletions: "WriteSchedules DeleteSchedule",

@@ -28,9 +28,13 @@ def check_warnings(c, w):
     for name, cron in (("two", "0 2 * * *"), ("three", "0 3 * * *"), ("hourly", "@hourly")):
         w.cli("schedule", "create", name, "--cron", cron, "--", "true")
     w.cli("schedule", "create", "after-three", "--after", "three", "--", "true")
-    code, _, err = w.cli("schedule", "create", "report", "--after", "two", "--after", "after-three", "--", "true")
-    c.check("upstreams without a shared tick cause a warning", code == 0 and "no tick in common" in err, err)
-    c.check("why repeats it", "no tick in common" in w.cli("why", "report")[1])
+    create = "schedule", "create", "report", "--after", "two", "--after", "after-three", "--", "true"
+    code, _, err = w.cli(*create)
+    c.check("upstreams without a shared tick are rejected", code == 2 and "no tick in common" in err, err)
+    w.cli("schedule", "update", "three", "--cron", "0 2 * * *")
+    w.cli(*create)
+    w.cli("schedule", "update", "three", "--cron", "0 3 * * *")
+    c.check("why reports an edit with that effect", "no tick in common" in w.cli("why", "report")[1])
     code, _, err = w.cli("schedule", "update", "report", "--unset", "after", "--after", "two", "--after", "hourly")
     c.check("an hourly and a daily upstream cause none", code == 0 and "warning" not in err, err)
     for name in ("report", "after-three", "two", "three", "hourly"):

@@ -149,7 +149,7 @@ class World(Fixture):
             "rename": lambda: self.schedule("rename", NAME, COPY) and self.schedule("rename", COPY, NAME),
             "rollback": self.roll_back,
             "copy_by_api": self.copy_by_api,
-            "copy_by_file": lambda: self.apply_file("theirs", self.export(COPY)),
+            "copy_by_file": lambda: self.apply_file("theirs", self.export(COPY), "--keep-omitted"),
             "apply": lambda: self.apply_file("theirs", self.export()),
             "take_over": lambda: self.apply_file("theirs", self.export(), "--take-over"),
             "prune": lambda: self.apply_file("theirs", "schedules: []", "--prune", "--prune-whole-source",
@@ -226,10 +226,11 @@ def test_client(c: checks.Checks, w: World) -> None:
 
     release("old")
     w.cli("schedule", "set-completed", "loader.old", "2020-01-03")
-    with unittest.TestCase().assertLogs("chronos_tasks") as logs:
+    with unittest.TestCase().assertRaisesRegex(sdk.ApiError, "chronos schedule rename loader.old loader.new"):
         release("new")
-    c.check("a rename in an app warns of the last completed tick",
-            "set-completed loader.new 2020-01-03T00:00:00Z" in logs.output[-1], logs.output)
+    w.cli("schedule", "rename", "loader.old", "loader.new")
+    release("new")
+    c.check("a rename in an app keeps the last completed tick", w.stored()["loader.new"].last_completed_tick_ms)
 
 
 def test_modules(c: checks.Checks, w: World) -> None:

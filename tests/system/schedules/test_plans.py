@@ -59,9 +59,9 @@ class World(Fixture):
         self.call("WriteSchedules", writes=[{"name": name, "action": "PLAN_ACTION_DELETE"} for name in self.versions()])
         shutil.rmtree(self.tree, ignore_errors=True)
 
-    def write(self, path: str, schedules: Iterable[dict[str, object]]) -> None:
+    def write(self, path: str, schedules: Iterable[dict[str, object]], source: str = "shop") -> None:
         (self.tree / path).parent.mkdir(parents=True, exist_ok=True)
-        (self.tree / path).write_text(json.dumps({"source": "shop", "schedules": list(schedules)}), encoding="utf-8")
+        (self.tree / path).write_text(json.dumps({"source": source, "schedules": list(schedules)}), encoding="utf-8")
 
     def apply(self, *args: str) -> tuple[int, str]:
         code, out, err = self.cluster.cli("schedule", "apply", *args, cwd=self.tree, seconds=120,
@@ -95,10 +95,27 @@ def test_rename(c: checks.Checks, w: World) -> None:
     c.equal("nothing has changed", w.versions(), before)
     w.write("b.yaml", [schedule("monthly", "invoice", "@monthly")])
     expect(c, "another file may run the job at other times", w.apply("b.yaml"), 0, "1 to create")
-    w.write("a.yaml", [schedule("other"), schedule("new")])
-    expect(c, "a file may omit a schedule and add another job", w.apply("a.yaml"), 0, "1 to create")
+    w.write("a.yaml", [schedule("other"), schedule("invoices", "changed")])
+    expect(c, "a rename that changes the job is rejected", w.apply("a.yaml"), 2, "like invoices", KEEP)
+    w.write("a.yaml", [schedule("other"), schedule("new", cron="@weekly")])
+    expect(c, "a file may omit a schedule and add another job at other times", w.apply("a.yaml"), 0, "1 to create")
     w.write("a.yaml", [schedule("other"), schedule("invoices", "invoice")])
     expect(c, "the option confirms a copy", w.apply("a.yaml", KEEP), 0, "1 to create", "permits this")
+
+
+def test_renamed_source(c: checks.Checks, w: World) -> None:
+    w.clear()
+    w.write("a.yaml", [schedule("invoice")])
+    w.apply("a.yaml")
+    w.write("a.yaml", [schedule("bills", "invoice")], source="store")
+    for options in (), ("--prune",):
+        expect(c, "a new source cannot repeat the job and times of another", w.apply("a.yaml", *options), 2,
+               "invoice (shop:a.yaml), like bills", KEEP)
+    expect(c, "unless the option confirms that", w.apply("a.yaml", KEEP, "--dry-run"), 0, "permits this")
+    w.cli("schedule", "pause", "invoice")
+    expect(c, "or the old schedule is paused", w.apply("a.yaml"), 0, "1 to create")
+    w.write("a.yaml", [schedule("monthly", "invoice", "@monthly"), schedule("yearly")], source="third")
+    expect(c, "it may have the same job or the same times", w.apply("a.yaml"), 0, "2 to create")
 
 
 def test_shared_source(c: checks.Checks, w: World) -> None:
@@ -223,5 +240,5 @@ def test_scope(c: checks.Checks, w: World) -> None:
 
 
 if __name__ == "__main__":
-    checks.run(*checks.bind(World(), test_rename, test_shared_source, test_many, test_pages, test_share_of_a_token,
-                            test_stored_dependencies, test_repeated_writes, test_scope))
+    checks.run(*checks.bind(World(), test_rename, test_renamed_source, test_shared_source, test_many, test_pages,
+                            test_share_of_a_token, test_stored_dependencies, test_repeated_writes, test_scope))

@@ -43,11 +43,6 @@ def check_warnings(c, sdk, command):
     program.terminate()
     output, errors = program.communicate()
     c.require(f"{sdk}: the program runs", program.returncode == 0, errors)
-    c.equal(
-        "two day fields are reported, unless their rule is chosen",
-        sorted(re.findall(r"\.(\w+): .* either the day.*day_?[mM]atch", errors)),
-        ["either", "seconds"],
-    )
     specs = [job.info().raw["spec"] for job in jobs]
     c.equal(
         "jobs that are submitted by name have the options of their tasks",
@@ -104,6 +99,11 @@ def test_python_rejections(c):
             errors.append(error_of(owner.schedule, "ambiguous", cron, JobRequest.task("t"), spec=spec))
     for error in errors:
         c.check("a day field with a step needs the rule", re.search("only if both the day.*MATCH_AND", error), error)
+    errors = [declare({}, cron="0 9 1-7 * tue")]
+    for cron in "0 9 1-7 * tue", ["@daily", "0 0 9 1-7 * tue"]:
+        errors += [error_of(owner.schedule, "either", cron, JobRequest.task("t")) for owner in (App("other"), client)]
+    for error in errors:
+        c.check("so do two plain day fields", re.search("if either the day.*MATCH_AND.*MATCH_OR", error), error)
 
 
 def test_subclasses_of_retry(c):

@@ -285,7 +285,7 @@ def test_placement(c: checks.Checks, w: World) -> None:
     c.equal("a private calendar cannot be used", call(billing.operator, "CreateSchedule", spec=spec)[0],
             "PERMISSION_DENIED")
     for options, code in ((), "PERMISSION_DENIED"), (("--sharing", "shared"), "OK"):
-        w.cluster.must("calendar", "set", "search.days", "-", *options, stdin=b"sat\n")
+        w.cluster.must("calendar", "set", "search.days", "-", *options, stdin=b"sun\n")
         c.equal(f"after calendar set {options}", call(billing.operator, "CreateSchedule", spec=spec)[0], code)
 
 

@@ -11,7 +11,6 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from .._common import repeated_start
-from .._common.advice import warn_of_day_fields
 from .._common.errors import ApiError
 from .._common.jobs import to_json
 from .._common.log import log
@@ -155,7 +154,6 @@ def _encode(namespace: Namespace, definitions: Sequence[Definition]) -> dict[str
     for spec, *_ in definitions:
         if spec["name"] in specs:
             raise ValueError(f"schedule {spec['name']} is defined twice; give each schedule its own name")
-        warn_of_day_fields(spec)
         if namespace.app:
             spec = {**spec, "labels": with_label(spec.get("labels") or {}, NAMESPACE_LABEL, namespace.app)}
         specs[spec["name"]] = to_json(spec)

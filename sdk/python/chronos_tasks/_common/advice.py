@@ -1,15 +1,12 @@
 """Checks of definitions and calls that are valid, but may not do what a program from Celery expects."""
 from __future__ import annotations
 
-import functools
-import logging
 from collections.abc import Container, Mapping
 from typing import Any
 
 from .jobs import strings
 
 DEFAULT_TIMEOUT_MS = 300_000
-_log = logging.getLogger("chronos_tasks")
 
 
 def _day_rule(expression: object) -> str:
@@ -22,33 +19,23 @@ def _day_rule(expression: object) -> str:
 
 
 def check_day_fields(spec: Mapping[str, Any]) -> None:
-    """Raises ValueError if a ScheduleSpec requires both day fields to match without asking for that.
+    """Raises ValueError if a ScheduleSpec restricts both day fields without choosing the rule that combines them.
 
-    Other libraries require only one of them to match.
+    Libraries differ in whether one or both must match.
     """
-    if spec.get("day_match", spec.get("dayMatch")) != "DAY_MATCH_AND":
-        for expression in strings(spec["cron"] or ()):
-            if _day_rule(expression) == "and":
-                raise ValueError(
-                    f'schedule {spec["name"]}: "{expression}" would run only if both the day of the month and the '
-                    "weekday match, because one of them starts with *; to confirm that, declare it with app.schedule() "
-                    'and spec={"day_match": "DAY_MATCH_AND"}; to run if either matches, use one expression for each of '
-                    "the two fields")
-
-
-def warn_of_day_fields(spec: Mapping[str, Any]) -> None:
-    """Logs each expression of a ScheduleSpec whose two day fields are combined by a rule that was not chosen."""
-    if "day_match" not in spec and "dayMatch" not in spec:
-        for expression in (each for each in strings(spec["cron"] or ()) if _day_rule(each) == "or"):
-            warn_once(
-                f'schedule {spec["name"]}: "{expression}" runs if either the day of the month or the weekday matches; '
-                'to require both, as Celery does, declare it with app.schedule() and spec={"day_match": '
+    chosen = spec.get("day_match", spec.get("dayMatch"))
+    for expression in strings(spec["cron"] or ()):
+        if _day_rule(expression) == "and" and chosen != "DAY_MATCH_AND":
+            raise ValueError(
+                f'schedule {spec["name"]}: "{expression}" would run only if both the day of the month and the '
+                "weekday match, because one of them starts with *; to confirm that, declare it with app.schedule() "
+                'and spec={"day_match": "DAY_MATCH_AND"}; to run if either matches, use one expression for each of '
+                "the two fields")
+        if _day_rule(expression) == "or" and chosen is None:
+            raise ValueError(
+                f'schedule {spec["name"]}: "{expression}" would run if either the day of the month or the weekday '
+                'matches; to require both, as Celery does, declare it with app.schedule() and spec={"day_match": '
                 '"DAY_MATCH_AND"}; to keep the rule, use "DAY_MATCH_OR", or one expression for each of the two fields')
-
-
-@functools.lru_cache(maxsize=1000)
-def warn_once(message: str) -> None:
-    _log.warning("%s", message)
 
 
 def check_task_filter(app: str | None, tasks: Container[str], task: str) -> None:

@@ -1,5 +1,5 @@
 // Reads, stores, pauses, deletes and triggers schedules.
-import { checkDayFields, warnOfDayFields } from '../common/advice';
+import { checkDayFields } from '../common/advice';
 import { ChronosError, hasCode } from '../common/errors';
 import { encode } from '../common/json';
 import { LABELS_MAX, type Namespace, NAMESPACE_LABEL } from '../common/namespace';
@@ -186,7 +186,6 @@ export class ScheduleCalls {
     const only = isSteps(job) ? undefined : snapshot(specOf(job));
     namespace.checkTarget(name, { steps, job: only });
     checkDayFields(namespace.resolve(name), cron, options);
-    warnOfDayFields(namespace.resolve(name), cron, options);
     const after = Array.isArray(options.after) ? { after: options.after.map(namespace.resolve.bind(namespace)) } : undefined;
     const spec = wireForm({ ...snapshot(options), ...after, name: namespace.resolve(name), cron: [cron].flat(), steps, job: only });
     if (namespace.app && Object.keys(spec.labels ?? {}).length < LABELS_MAX) spec.labels = { ...spec.labels, [NAMESPACE_LABEL]: namespace.app };

@@ -1,6 +1,5 @@
 // Checks definitions and calls that are valid, but may not do what a program from another task queue expects.
 import type { Namespace } from './namespace';
-import { warnOnce } from './warnings';
 
 /** Returns the rule that combines the day fields by default, or undefined unless the expression restricts both. */
 function dayRule(expression: unknown): 'and' | 'or' | undefined {
@@ -10,21 +9,19 @@ function dayRule(expression: unknown): 'and' | 'or' | undefined {
   return days.some((day) => day && /^[*?]/.test(day)) ? 'and' : 'or';
 }
 
-/** Throws if an expression requires both day fields to match, unless the options ask for that. Other libraries require only one. */
+/** Throws if an expression restricts both day fields, unless the options choose the rule that combines them. Libraries differ in that rule. */
 export function checkDayFields(name: string, cron: string | readonly string[], options?: { dayMatch?: unknown }): void {
-  const expression = [cron].flat().find((each) => dayRule(each) === 'and');
-  if (expression === undefined || options?.dayMatch === 'and' || options?.dayMatch === 'DAY_MATCH_AND') return;
-  const problem = `"${expression}" would run only if both the day of the month and the weekday match, because one of them starts with *`;
-  const remedy = "to confirm that, declare it with app.schedule() and dayMatch: 'and'; to run if either matches, use one expression for each of the two fields";
-  throw new TypeError(`schedule ${name}: ${problem}; ${remedy}`);
-}
-
-/** Warns of each expression whose two day fields are combined by a rule that the options do not choose. */
-export function warnOfDayFields(name: string, cron: string | readonly string[], options?: { dayMatch?: unknown }): void {
-  if (options?.dayMatch !== undefined) return;
-  const remedy = "to require both, declare it with app.schedule() and dayMatch: 'and'; to keep the rule, use 'or', or one expression for each of the two fields";
-  for (const expression of [cron].flat().filter((each) => dayRule(each) === 'or')) {
-    warnOnce(`schedule ${name}: "${expression}" runs if either the day of the month or the weekday matches; ${remedy}`);
+  const chosen = options?.dayMatch;
+  for (const expression of [cron].flat()) {
+    if (dayRule(expression) === 'and' && chosen !== 'and' && chosen !== 'DAY_MATCH_AND') {
+      const problem = `"${expression}" would run only if both the day of the month and the weekday match, because one of them starts with *`;
+      const remedy = "to confirm that, declare it with app.schedule() and dayMatch: 'and'; to run if either matches, use one expression for each of the two fields";
+      throw new TypeError(`schedule ${name}: ${problem}; ${remedy}`);
+    }
+    if (dayRule(expression) === 'or' && chosen === undefined) {
+      const remedy = "to require both, declare it with app.schedule() and dayMatch: 'and'; to keep the rule, use 'or', or one expression for each of the two fields";
+      throw new TypeError(`schedule ${name}: "${expression}" would run if either the day of the month or the weekday matches; ${remedy}`);
+    }
   }
 }
 

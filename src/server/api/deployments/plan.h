@@ -39,11 +39,13 @@ struct plan_entry {
     char *new_source; /* to be recorded after the deletions, or NULL */
     char **after; /* its upstream schedules when the plan has been executed, or is deleting it */
     size_t after_count;
+    struct slice times;       /* shared_ticks_pack() of its definition, if the plan writes that */
     struct plan_entry *group; /* the parent in a union-find forest; NULL for a root */
     uint32_t group_size;      /* of a root, without itself */
     uint32_t depth;           /* the length of its longest chain of upstream schedules */
     enum { PLAN_UNVISITED, PLAN_VISITING, PLAN_VISITED } visit;
     bool is_defined;
+    bool changes_upstreams;
     bool hides_upstreams; /* the token cannot see all of them */
     bool stays_paused;    /* it has no next run after the plan */
     bool may_await_approval;
@@ -89,7 +91,7 @@ struct plan {
     struct bytesmap entries; /* by name; a renamed schedule also by its stored name */
     struct bytesmap removed; /* the names in PlanSchedulesRequest.removed */
     struct bytesmap facts;   /* of plan_owner.c */
-    struct u64map new_jobs;  /* hashes of the jobs of new schedules -> struct plan_entry */
+    struct u64map new_jobs;  /* hashes of new schedules -> struct plan_entry */
     size_t defined_count, created_count, deleted_count;
     size_t partly_hidden;  /* schedules with values that the token cannot compare */
     bool changes_graph;    /* a new or changed definition has upstream schedules */
@@ -182,7 +184,8 @@ struct plan_entry *plan_owner_judge(struct plan *p, const struct plan_stored *st
 
 /* ---- plan_graph.c ---------------------------------------------------------------------------- */
 
-/* Checks that the upstream schedules of @e remain, and that they connect few enough schedules. */
+/* Checks that the upstream schedules of @e remain, have a tick in common, and connect few enough
+ * schedules. */
 void plan_graph_link(struct plan *p, struct plan_entry *e);
 /* Sets the depth of @e, and rejects a cycle. All entries must have been linked without errors. */
 void plan_graph_order(struct plan *p, struct plan_entry *e);

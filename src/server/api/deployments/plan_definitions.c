@@ -7,7 +7,9 @@
 #include "lib/schedule/spec_diff.h"
 #include "lib/secrets/masked.h"
 #include "server/api/schedules/deleted_rpc.h"
+#include "server/api/schedules/shared_ticks.h"
 
+#include <errno.h>
 #include <string.h>
 
 #define DIGEST_LABEL "chronos.digest" /* The SDKs of release 0.9.0 stored it. */
@@ -231,6 +233,7 @@ static bool make_step(struct plan *p, struct plan_entry *e, Chronos__V1__Schedul
         return false;
     }
     plan_set_after(p, e, d->spec);
+    e->changes_upstreams = shared_ticks_are_new(d->spec, exists ? stored.spec : NULL);
     if (!exists) {
         create(p, e, d);
         return true;
@@ -259,6 +262,8 @@ void plan_define(struct plan *p, Chronos__V1__ScheduleDefinition *d) {
     if (e->step.error || (is_comparable(d->spec) && !make_step(p, e, d)) || e->step.error)
         return;
     p->changes_graph |= e->after_count > 0;
+    e->times = shared_ticks_pack(d->spec, &p->arena);
+    (void) plan_check(p, e->times.data ? 0 : -ENOMEM);
     req.spec = d->spec;
     req.count = 1;
     api_inner_start(&p->inner, &p->outer, "PreviewSchedule", &req.base);

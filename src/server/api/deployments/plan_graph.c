@@ -3,6 +3,7 @@
 #include "server/api/deployments/plan.h"
 
 #include "lib/secrets/masked.h"
+#include "server/api/schedules/shared_ticks.h"
 
 #include <string.h>
 
@@ -63,7 +64,24 @@ static void add_dependents(struct plan *p, const struct plan_entry *e) {
     }
 }
 
+static struct slice planned_times(void *arg, const char *name) {
+    const struct plan_entry *e = plan_find(arg, name);
+
+    return e ? e->times : (struct slice){0};
+}
+
+static void check_shared_ticks(struct plan *p, struct plan_entry *e) {
+    struct errtext why;
+    const int r =
+        shared_ticks_find_mistake(p->outer.call, e->after, e->after_count, planned_times, p, &why);
+
+    if (!plan_check(p, r) && r > 0)
+        plan_reject(p, e, RPC_INVALID_ARGUMENT, "%s", why.s);
+}
+
 void plan_graph_link(struct plan *p, struct plan_entry *e) {
+    if (e->changes_upstreams)
+        check_shared_ticks(p, e);
     if (p->changes_graph && !is_deleted(e))
         add_dependents(p, e);
     for (size_t i = 0; !is_deleted(e) && i < e->after_count; i++) {

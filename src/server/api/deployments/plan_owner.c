@@ -262,7 +262,9 @@ enum plan_claim plan_owner_claim(struct plan *p, struct plan_entry *e,
 
 struct work_hashes {
     uint64_t jobs;  /* of the schedule's source name and jobs */
-    uint64_t timed; /* the same, with the times at which they run */
+    uint64_t timed; /* of its jobs and times */
+    uint64_t filed; /* the same, with the name of its file */
+    uint64_t slot;  /* of its source with the file, and its times */
 };
 
 static uint64_t hash_text(uint64_t hash, const char *text) {
@@ -286,8 +288,7 @@ static uint64_t hash_field(uint64_t hash, const struct schedule_field *f,
 static struct work_hashes hash_work(struct plan *p, const Chronos__V1__ScheduleSpec *given) {
     static const char *const time_keys[] = {"cron", "time_zone", "after", "start", "end"};
     Chronos__V1__ScheduleSpec *spec = plan_have(p, spec_diff_copy(given, &p->api->scratch));
-    struct work_hashes h = {
-        .jobs = XXH3_64bits(given->source, schedule_source_name_length(given->source))};
+    struct work_hashes h = {0};
     const Chronos__V1__JobSpec *job;
 
     if (!spec)
@@ -308,10 +309,24 @@ static struct work_hashes hash_work(struct plan *p, const Chronos__V1__ScheduleS
     for (size_t i = 0; i < spec->n_params; i++)
         h.jobs = hash_text(h.jobs, spec->params[i]->default_value);
     h.timed = ~h.jobs;
-    for (size_t i = 0; i < ARRAY_LEN(time_keys); i++)
-        h.timed =
-            hash_field(h.timed, schedule_field_of(time_keys[i], /* job= */ false), &spec->base);
+    h.slot = hash_text(0, given->source);
+    for (size_t i = 0; i < ARRAY_LEN(time_keys); i++) {
+        const struct schedule_field *f = schedule_field_of(time_keys[i], /* job= */ false);
+
+        h.timed = hash_field(h.timed, f, &spec->base);
+        h.slot = hash_field(h.slot, f, &spec->base);
+    }
+    h.filed =
+        hash_text(h.timed, source_has_name(given->source) ? source_base_name(given->source) : "");
+    h.jobs =
+        XXH3_64bits_withSeed(given->source, schedule_source_name_length(given->source), h.jobs);
     return h;
+}
+
+/* Of several new schedules with @hash, keeps one that will run. */
+static void note_hash(struct plan *p, uint64_t hash, struct plan_entry *e) {
+    if (!e->stays_paused || !u64map_get(&p->new_jobs, hash))
+        (void) plan_check(p, u64map_put(&p->new_jobs, hash, e));
 }
 
 void plan_owner_note_new(struct plan *p, struct plan_entry *e,
@@ -321,8 +336,10 @@ void plan_owner_note_new(struct plan *p, struct plan_entry *e,
     if (p->deployment->kind != OWNER_KIND(FILE) && p->deployment->kind != OWNER_KIND(APP))
         return;
     h = hash_work(p, spec);
-    if (plan_check(p, u64map_put(&p->new_jobs, h.jobs, e)))
-        (void) plan_check(p, u64map_put(&p->new_jobs, h.timed, e));
+    note_hash(p, h.jobs, e);
+    note_hash(p, h.timed, e);
+    note_hash(p, h.filed, e);
+    note_hash(p, h.slot, e);
 }
 
 /* ---- schedules without a definition ---------------------------------------------------------- */
@@ -399,29 +416,17 @@ static struct plan_entry *add_stored(struct plan *p, const struct plan_stored *s
     return e;
 }
 
-/* Returns true if a command of @spec names the variable with the last completed tick. */
-static bool is_incremental(const Chronos__V1__ScheduleSpec *spec) {
-    const Chronos__V1__JobSpec *job;
-    char *const *words;
-
-    for (size_t i = 0; (job = schedule_spec_job(spec, i)); i++)
-        for (size_t k = job_payload_words(job, &words); k > 0; k--)
-            if (strstr(words[k - 1], "CHRONOS_LAST_COMPLETED_TICK"))
-                return true;
-    return false;
-}
-
-/* Judges the deletion @e of @spec, whose job the new schedule @twin has too. A paused schedule can
- * get the last completed tick @completed_s before its first run. */
-static void check_replacement(struct plan *p, struct plan_entry *e,
-                              const Chronos__V1__ScheduleSpec *spec, const struct plan_entry *twin,
+/* Judges the deletion @e of a schedule whose job the new schedule @twin has too. Any job may use
+ * the last completed tick @completed_s. A paused schedule can get it before its first run. */
+static void check_replacement(struct plan *p, struct plan_entry *e, const struct plan_entry *twin,
                               int64_t completed_s) {
     const char *from = e->step.name, *to = twin->step.name, *remedy;
     char last[CIVIL_TEXT_BYTES];
 
-    if (!twin->stays_paused && is_incremental(spec)) {
+    if (!twin->stays_paused) {
         plan_reject(p, e, RPC_INVALID_ARGUMENT,
-                    "%s would replace %s with %s, whose job would repeat the covered time; to "
+                    "%s would replace %s with %s, which has the same job but not its last "
+                    "completed tick, so an incremental job would repeat its work; to "
                     "continue, first run \"chronos schedule rename %s %s\"; to start afresh, first "
                     "run \"chronos schedule delete %s\"",
                     plan_option(p, "prune"), from, to, from, to, from);
@@ -462,7 +467,7 @@ static void check_deletion(struct plan *p, struct plan_entry *e, const struct pl
     if (completed_s > 0 && p->new_jobs.count > 0)
         twin = u64map_get(&p->new_jobs, hash_work(p, stored->spec).jobs);
     if (twin)
-        check_replacement(p, e, stored->spec, twin, completed_s);
+        check_replacement(p, e, twin, completed_s);
     else if (is_dry && completed_s > 0 && fsm_feature_level(f) < FSM_UNDELETE_LEVEL)
         plan_warn(p, e,
                   plan_text(p, "%s: %s", e->step.name,
@@ -510,6 +515,27 @@ static struct plan_entry *prune(struct plan *p, const struct plan_stored *stored
     return e;
 }
 
+/* Keeps @stored, although the new schedule @twin may be the same one under another name. */
+static struct plan_entry *keep_renamed(struct plan *p, const struct plan_stored *stored,
+                                       const struct plan_entry *twin) {
+    struct plan_entry *e = add_stored(p, stored, PLAN_ACTION(KEEP));
+
+    if (e)
+        plan_risk(p, e, PLAN_RISK(RENAMED), stored, plan_text(p, ", like %s", twin->step.name));
+    return e;
+}
+
+/* Returns the new schedule with @hash, or NULL. It is also NULL if @stored is paused or manual. */
+static const struct plan_entry *running_twin(struct plan *p, const struct plan_stored *stored,
+                                             uint64_t hash) {
+    const bool is_manual = stored->spec->n_cron > 0 && cron_is_timeless(stored->spec->cron[0]) &&
+                           !cron_is_reboot(stored->spec->cron[0]);
+
+    return is_manual || schedule_rpc_has_own_pause(p->api, stored->s)
+               ? NULL
+               : u64map_get(&p->new_jobs, hash);
+}
+
 /* Judges a schedule of an own source that is neither defined nor deleted. */
 static struct plan_entry *keep_own(struct plan *p, const struct plan_stored *stored) {
     const char *source = source_of(&stored->owner);
@@ -528,13 +554,15 @@ static struct plan_entry *keep_own(struct plan *p, const struct plan_stored *sto
         /* Another file may run the same job at other times. */
         twin = u64map_get(&p->new_jobs, h.timed);
         twin = twin || !is_passed ? twin : u64map_get(&p->new_jobs, h.jobs);
+        if (!twin && is_passed && !is_foreign && p->deployment->n_labels == 0)
+            twin = running_twin(p, stored, h.slot);
     }
-    if (is_foreign && !is_shared && !twin)
+    if (twin)
+        return keep_renamed(p, stored, twin);
+    if (is_foreign && !is_shared)
         PLAN_LIST_ADD(p, &p->kept, "%s (%s)", stored->spec->name, source);
-    e = twin || is_shared ? add_stored(p, stored, PLAN_ACTION(KEEP)) : NULL;
-    if (e && twin)
-        plan_risk(p, e, PLAN_RISK(RENAMED), stored, plan_text(p, ", like %s", twin->step.name));
-    else if (e)
+    e = is_shared ? add_stored(p, stored, PLAN_ACTION(KEEP)) : NULL;
+    if (e)
         plan_risk(p, e, PLAN_RISK(SHARED_SOURCE), stored, "");
     return e;
 }
@@ -558,7 +586,9 @@ static bool is_left_behind(const struct plan *p, const struct plan_stored *store
 }
 
 struct plan_entry *plan_owner_judge(struct plan *p, const struct plan_stored *stored) {
+    const char *source = source_of(&stored->owner);
     const bool is_owner = is_own(p, stored);
+    const struct plan_entry *twin = NULL;
     struct plan_entry *e;
 
     if (is_owner && p->deployment->prune && has_labels(p, stored->spec))
@@ -567,6 +597,12 @@ struct plan_entry *plan_owner_judge(struct plan *p, const struct plan_stored *st
         return NULL;
     if (is_owner)
         return keep_own(p, stored);
+    /* The source of a file may have been renamed together with its schedules. */
+    if (p->starts_source && p->created_count > 0 && source_has_name(source) &&
+        source_base_name(source)[0])
+        twin = running_twin(p, stored, hash_work(p, stored->spec).filed);
+    if (twin)
+        return keep_renamed(p, stored, twin);
     e = is_left_behind(p, stored) ? add_stored(p, stored, PLAN_ACTION(KEEP)) : NULL;
     if (e)
         plan_risk(p, e, PLAN_RISK(LEFT_BEHIND), stored, "");

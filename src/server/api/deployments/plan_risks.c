@@ -31,12 +31,12 @@ static const struct wording wordings[PLAN_RISKS_COUNT] = {
                                "."},
     [PLAN_RISK(LEFT_BEHIND)] = {"fail_if_left_behind", "leave schedules behind",
                                 "Add them to the files, delete them, or omit", "."},
-    [PLAN_RISK(
-        RENAMED)] = {"keep_omitted",
-                     "keep schedules that the files omit, although new ones have the same jobs",
-                     "To rename one, first run \"chronos schedule rename OLD NEW\". To "
-                     "replace it, prune it. If both must run, add",
-                     "."},
+    [PLAN_RISK(RENAMED)] =
+        {"keep_omitted",
+         "keep schedules that the files omit, although new ones have the same jobs or times",
+         "To rename one, first run \"chronos schedule rename OLD NEW\". To "
+         "replace it, prune or delete it. If both must run, add",
+         "."},
     [PLAN_RISK(SHARED_SOURCE)] = {"keep_omitted",
                                   "join a source although the files define none of its existing "
                                   "schedules, which a prune of these files would delete",

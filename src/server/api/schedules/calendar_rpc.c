@@ -16,7 +16,8 @@
 #define LINEARIZABLE CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE
 #define RECORD_ARENA_BYTES (8UL * 1024 * 1024)
 #define TRIES_MAX 64
-#define NAMED_MAX 20           /* removed days in a warning */
+#define NAMED_MAX 20 /* removed days in a message */
+#define NAMED_BYTES (NAMED_MAX * (CALENDAR_DATE_BYTES + 1) + 32)
 #define WESTMOST_S (12 * 3600) /* a date ends this long after it has ended in UTC */
 
 static_assert(SCHEMA_SET_CALENDAR_REQUEST_NAME_BYTES_MAX == CALENDAR_NAME_BYTES_MAX &&
@@ -120,7 +121,7 @@ static Chronos__V1__Calendar *view(struct api_call *call, const struct calendar 
     v->day_count = (uint32_t) c->days_count;
     if (c->days_count > 0)
         v->last_date = calendar_print_date(c->days[c->days_count - 1], last);
-    if (c->complete_day != 0)
+    if (calendar_has_recurring_tail(c))
         v->complete_until = calendar_print_date(c->complete_day, last + CALENDAR_DATE_BYTES);
     v->version = fsm_version(fsm_of(call), FSM_OBJECT_CALENDAR, slice_of_text(c->name));
     v->in_use = c->users != 0;
@@ -317,10 +318,22 @@ static char **difference(struct api *api, const struct calendar *a, const struct
     return list;
 }
 
+/* Formats the first of the @count @days in @out, and returns it. */
+static const char *name_days(char *const *days, size_t count, char out[NAMED_BYTES]) {
+    char *end = out;
+
+    *end = '\0';
+    for (size_t i = 0; i < MIN(count, (size_t) NAMED_MAX); i++)
+        end = stpcpy(stpcpy(end, i > 0 ? ", " : ""), days[i]);
+    if (count > NAMED_MAX)
+        (void) snprintf(end, 32, " and %zu more", count - NAMED_MAX);
+    return out;
+}
+
 static void reply_change(struct api_call *call, uint64_t index) {
     Chronos__V1__CalendarResponse resp = CHRONOS__V1__CALENDAR_RESPONSE__INIT;
     const struct calendar *old = call->data, *now = find(call, old->name);
-    char named[NAMED_MAX * (CALENDAR_DATE_BYTES + 1) + 32] = "", *end = named;
+    char named[NAMED_BYTES];
     struct errtext warning;
 
     resp.calendar = view_named(call, old->name, /* with_days= */ false);
@@ -332,15 +345,12 @@ static void reply_change(struct api_call *call, uint64_t index) {
         api_fail_memory(call);
         return;
     }
-    for (size_t i = 0; i < MIN(resp.n_removed, (size_t) NAMED_MAX); i++)
-        end = stpcpy(stpcpy(end, i > 0 ? ", " : ""), resp.removed[i]);
-    if (resp.n_removed > NAMED_MAX)
-        (void) snprintf(end, 32, " and %zu more", resp.n_removed - NAMED_MAX);
     errtext_set(&warning,
                 "these upcoming days were removed%s: %s; if they still apply, add them again with "
                 "\"chronos "
                 "calendar add %s FILE\"",
-                now->users != 0 ? ", so schedules no longer skip them" : "", named, old->name);
+                now->users != 0 ? ", so schedules no longer skip them" : "",
+                name_days(resp.removed, resp.n_removed, named), old->name);
     resp.warnings = (char *[]){warning.s};
     resp.n_warnings = resp.n_removed > 0;
     resp.index = index;
@@ -370,32 +380,30 @@ static int32_t day_at(const Chronos__Internal__V1__SetCalendar *body, size_t i) 
     return (int32_t) get_le32(body->days.data + 4 * i);
 }
 
-/* Fails the call and returns false if @body would remove upcoming days of @old, which is in use,
- * only because it does not cover them. That happens if next year's dates replace this year's. A
- * date that is missing between two others is an ordinary correction. */
-static bool covers_upcoming(struct api_call *call, const struct calendar *old,
-                            const Chronos__Internal__V1__SetCalendar *body) {
-    const int64_t today = first_upcoming_day(call->api);
+/* Fails the call and returns false if @body would remove weekdays or upcoming dates of @old, which
+ * is in use. A correction cannot be distinguished from a request that lacks one of several files.
+ */
+static bool keeps_upcoming(struct api_call *call, const struct calendar *old,
+                           const Chronos__Internal__V1__SetCalendar *body) {
     const size_t n = body->days.len / 4;
-    char date[CALENDAR_DATE_BYTES];
-    struct errtext lost = {"its days of every week"};
-    size_t count = 0;
+    struct calendar *now = arena_zalloc(&call->api->scratch, sizeof(*now) + n * sizeof(int32_t));
+    char **lost, named[NAMED_BYTES];
+    size_t count;
 
-    for (size_t i = old->days_count; i-- > 0 && old->days[i] >= today;) {
-        if (n > 0 && old->days[i] >= day_at(body, 0) && old->days[i] <= day_at(body, n - 1))
-            continue;
-        count++;
-        errtext_set(&lost,
-                    "%zu upcoming date%s outside the period of the new dates, starting with %s",
-                    count, count == 1 ? "" : "s", calendar_print_date(old->days[i], date));
-    }
-    if (count == 0 && (old->weekdays == 0 || body->weekdays != 0))
-        return true;
-    return api_fail(
-        call, RPC_FAILED_PRECONDITION,
-        "remove_upcoming: is required, because schedules use the calendar %s, and it would lose "
-        "%.120s; to keep the stored days, use \"chronos calendar add %s FILE\" instead",
-        old->name, lost.s, old->name);
+    if (!now)
+        return api_fail_memory(call);
+    now->weekdays = body->weekdays;
+    for (; now->days_count < n; now->days_count++)
+        now->days[now->days_count] = day_at(body, now->days_count);
+    lost = difference(call->api, old, now, &count);
+    if (!lost)
+        return api_fail_memory(call);
+    return count == 0 ||
+           api_fail(call, RPC_FAILED_PRECONDITION,
+                    "remove_upcoming: is required, because schedules use the calendar %s, and it "
+                    "would lose these upcoming days: %s; to keep them, pass all files, or use "
+                    "\"chronos calendar add %s FILE\"",
+                    old->name, name_days(lost, count, named), old->name);
 }
 
 /* Returns the last date of @body that @old lacks, or 0. */
@@ -412,23 +420,28 @@ static int32_t last_new_day(const struct calendar *old,
     return 0;
 }
 
+/* Returns the day up to which the dates of @c are listed, or 0 if none is. */
+static int32_t listed_day(const struct calendar *c) {
+    return c->complete_day == CALENDAR_ONLY_RECURRING ? 0 : calendar_complete_day(c);
+}
+
 /* Sets body->complete_day from the date @text, or if that is empty from @old, which may be NULL.
  * It is at least @least. Returns false if the call has failed. */
 static bool take_complete_day(struct api_call *call, const char *text, int32_t least,
                               const struct calendar *old,
                               Chronos__Internal__V1__SetCalendar *body) {
     const size_t n = body->days.len / 4;
-    int32_t day = 0;
+    int32_t day = CALENDAR_DAY_MAX;
 
     if (text[0] && !calendar_parse_date(text, &day))
         return api_fail(call, RPC_INVALID_ARGUMENT,
                         "complete_until: must be a date from 1970 to 2199 in the form YYYY-MM-DD");
     if (!text[0] && old && old->complete_day != 0)
-        day = MAX(old->complete_day, last_new_day(old, body));
+        day = MAX(listed_day(old), last_new_day(old, body));
     day = MAX(day, least);
     if (n > 0 && day < day_at(body, n - 1) &&
         fsm_feature_level(fsm_of(call)) >= FSM_LISTED_DAYS_LEVEL)
-        body->complete_day = (uint32_t) day;
+        body->complete_day = (uint32_t) (day != 0 ? day : CALENDAR_ONLY_RECURRING);
     return true;
 }
 
@@ -457,11 +470,10 @@ static void store(struct api_call *call, Chronos__V1__SetCalendarRequest *req, b
     if (body.weekdays == CALENDAR_ALL_WEEKDAYS)
         api_fail(call, RPC_INVALID_ARGUMENT, "weekdays: a calendar cannot contain all seven");
     else if (take_days(call, req, &body) &&
-             take_complete_day(call, req->complete_until, adds ? calendar_complete_day(old) : 0,
-                               old, &body) &&
+             take_complete_day(call, req->complete_until, adds ? listed_day(old) : 0, old, &body) &&
              may_change(call, old, /* removing= */ false) &&
              (!old || old->users == 0 || req->remove_upcoming ||
-              covers_upcoming(call, old, &body)) &&
+              keeps_upcoming(call, old, &body)) &&
              require_unchanged(call, &body))
         propose(call, &body, (struct api_condition){req->version, req->create_only}, then);
 }

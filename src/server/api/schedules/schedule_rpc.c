@@ -13,6 +13,7 @@
 #include "server/api/access/access.h"
 #include "server/api/access/authors.h"
 #include "server/api/schedules/deleted_rpc.h"
+#include "server/api/schedules/shared_ticks.h"
 #include "server/api/schedules/time_mistakes.h"
 #include "server/api/validate/validate_params.h"
 #include "server/api/access/redact.h"
@@ -288,7 +289,8 @@ void handle_create_schedule(struct api_call *call, void *request) {
     uint8_t hash[SCHEDULES_HASH_BYTES];
 
     if (schedule_rpc_take_spec(call, req->spec, true, NULL, &t, &packed) != 0 ||
-        schedule_rpc_unmask(call, req->spec, NULL) != 0 || !cron_rpc_allows(call, req->spec, NULL))
+        schedule_rpc_unmask(call, req->spec, NULL) != 0 ||
+        !cron_rpc_allows(call, req->spec, NULL) || !shared_ticks_check(call, req->spec, NULL))
         return;
     stored = packed; /* the author is not part of the hash */
     if (!authors_sign_schedule(call, req->spec, NULL, &stored))
@@ -481,6 +483,7 @@ static void update(struct api_call *call, void *request) {
         schedule_rpc_unmask(call, req->spec, rec) != 0 || keep_source(call, req->spec, rec) != 0 ||
         schedule_rpc_take_spec(call, req->spec, false, rec, &t, &packed) != 0 ||
         !cron_rpc_allows(call, req->spec, rec) || !may_update(call, req->version, rec) ||
+        !shared_ticks_check(call, req->spec, rec) ||
         !authors_sign_schedule(call, req->spec, rec, &packed))
         return;
     schedule_rpc_fill_put(&put, req->spec, &packed);

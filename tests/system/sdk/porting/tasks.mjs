@@ -8,7 +8,7 @@ const tasks = Object.fromEntries(Object.entries({
   unchecked: { retry: 1, checkPolicy: false }, confirmed: { retryOn: RangeError, retry: 0 },
   filtered: { retryOn: RangeError, retry: 1 },
 }).map(([name, options]) => [name, app.task(name, options, () => null)]));
-for (const [name, cron, dayMatch] of [['either', '0 9 1-7 * tue'], ['seconds', ['@daily', '0 0 9 1-7 * tue']], ['both', '0 9 1-7 * tue', 'and'],
+for (const [name, cron, dayMatch] of [['both', '0 9 1-7 * tue', 'and'],
   ['chosen', '0 9 1-7 * tue', 'or'], ['stepped', '0 9 */2 * tue', 'and'],
   ['plain', ['0 9 */2 * *', '0 9 */1 * tue', '0 9 1 * ?', '0 0 9 * 1 tue']]]) {
   app.schedule(name, cron, tasks.confirmed.request(), { dayMatch });
@@ -26,6 +26,11 @@ for (const [cron, dayMatch] of [['0 9 */2 * tue'], ['0 9 */2 * tue', 'or'], [['@
   await assert.rejects(app.client.schedule('ambiguous', cron, tasks.confirmed.request(), { dayMatch }), BOTH_DAYS);
 }
 assert.throws(() => app.task('ambiguous', { cron: '0 9 */2 * tue' }, () => null), BOTH_DAYS);
+const EITHER_DAY = /if either the day.*dayMatch: 'and'.*'or'/;
+for (const cron of ['0 9 1-7 * tue', ['@daily', '0 0 9 1-7 * tue']]) {
+  assert.throws(() => app.schedule('either', cron, tasks.confirmed.request()), EITHER_DAY);
+  await assert.rejects(app.client.schedule('either', cron, tasks.confirmed.request()), EITHER_DAY);
+}
 
 async function count(task) {
   let found = 0;

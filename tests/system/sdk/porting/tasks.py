@@ -15,8 +15,6 @@ tasks = {
     }.items()
 }
 for name, cron, rule in (
-    ("either", "0 9 1-7 * tue", ""),
-    ("seconds", ["@daily", "0 0 9 1-7 * tue"], ""),
     ("both", "0 9 1-7 * tue", "AND"),
     ("chosen", "0 9 1-7 * tue", "OR"),
     ("stepped", "0 9 */2 * tue", "AND"),
