@@ -213,6 +213,7 @@ async function errors() {
   const problem = (detail, field) => (route) => route.fulfill({ status: 400, json: { detail, field } });
   for (const [detail, shown, field] of [
     ['name: is too long', /^Name: is too long$/, 'name'],
+    ['name: there is no such schedule', /^There is no such schedule$/, 'name'],
     ['note: this names no field', /^note: this names no field$/],
     ['GetSchedule requires the admin role', /^This action requires the admin role$/],
   ]) {

@@ -53,6 +53,12 @@ async function failingTask() {
   await see(area('Queues').locator('.state.warn', { hasText: '1 queue with a task alarm' }));
   await inspect('failing-task-overview', false);
 
+  await runTasks('crop', 'photos', [1], () => '');
+  await api('SubmitJob', { spec: { task: { name: 'crop' }, queue: 'photos' } });
+  await see(area('Queues').locator('.state.warn', { hasText: '1 queue without a worker' }));
+  await see(area('Queues').getByText(/^photos, 1 queue with a task alarm/)); // The name billing belongs to the other problem.
+  await chronos('job', 'cancel', '--queue', 'photos');
+
   await button('Pause: task send-invoice of billing').click();
   await confirm('Pause');
   await see(button('Resume: task send-invoice of billing'));
@@ -102,6 +108,7 @@ async function lostTicksByCommand() {
   await pauseOverTicks(['schedule', 'pause', 'sync-orders'], 'sync-orders');
   await reopen('schedules');
   await button('Resume: sync-orders').click();
+  await confirm('Resume');
   const [program, ...words] = (await lost.locator('.command code').innerText()).split(' ');
   assert.equal(program, 'chronos');
   await chronos(...words);
@@ -123,6 +130,7 @@ async function lostTicksByCommand() {
   await api('PauseSchedule', { name: 'sync-orders' });
   await open('schedules');
   await button('Resume: sync-orders').click();
+  await confirm('Resume');
   await see(lost.getByText('1 schedule may have lost ticks'));
   await see(lost.getByText('sync-orders: no records from 2026-06-30 05:30:00'));
   assert.equal(await lost.getByRole('button', { name: /^Run/ }).count(), 0);

@@ -45,6 +45,7 @@ async function workAsAdmin() {
   await until(async () => (await api('ListLostTicks', { from_ms, name: 'payroll' })).schedules[0]?.count);
   await open('schedules?state=paused');
   await button('Resume: payroll').click();
+  await confirm('Resume');
   await see(page.getByLabel('Lost ticks'));
   await see(note('payroll was resumed'));
   await other.goto(`${base}/#/submit`);

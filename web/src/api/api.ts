@@ -75,11 +75,16 @@ const apiTerms: [RegExp, string][] = [
   [/, or read with CONSISTENCY_STALE|, even for stale reads/, ''],
   [/ is at version \d[^.]*/, ' has changed since this page read it; check it and try again'],
   [/^is missing$/, 'this field is required'],
+  [/,? or set ignore_overlap to run both at once/, ''],
+  [/retry it by its id or with --all-runs|use `chronos workflow rerun` with its id/, 'run it again from its page'],
 ];
+
+export const withoutApiTerms = (message: string): string =>
+  apiTerms.reduce((text, [term, words]) => text.replace(term, words), message);
 
 /* Returns the message of an error without the path of its field. */
 export const problemText = ({ message, field }: ApiError): string =>
-  apiTerms.reduce((text, [term, words]) => text.replace(term, words), field ? message.replace(`${field}: `, '') : message);
+  withoutApiTerms(field ? message.replace(`${field}: `, '') : message);
 
 /* Replaces the name of a method, or of a field of the request, at the start of a node's message. */
 function withoutApiNames(e: ApiError): string {
@@ -87,8 +92,8 @@ function withoutApiNames(e: ApiError): string {
   const [method = ''] = text.split(' ', 1);
   if (Object.hasOwn(access, method)) return `This action${text.slice(method.length)}`;
   if (!e.field) return text;
-  // No form has a field for the version or the id, so it is named only if the text has no subject of its own.
-  if (/^(version|(job_)?ids?)\b/.test(e.field) && !/^(is|must) /.test(text)) return capitalized(text);
+  // The page or the button supplies the version, the id and the name, so they are mentioned only if the text has no subject of its own.
+  if (/^(version|name|(job_)?ids?)\b/.test(e.field) && !/^(is|must) /.test(text)) return capitalized(text);
   const name = e.field.replace(/^spec\.|_ms$/g, '').replace(/(?<!\[.*)[_.]/g, ' ');
   return `${capitalized(name)}: ${text}`;
 }

@@ -13,6 +13,7 @@ const NAMES_SHOWN = 3;
 
 export interface Work {
   unwell: Found<ScheduleProblem>;
+  paused: Found<Schedule>;
   upcoming: Schedule[];
   queues: Queue[];
   failed: Groups;
@@ -25,7 +26,7 @@ export interface Area {
   href: string;
   tone: Tone; // "quiet" if the state is unknown
   problems: string[]; // the stalls, and then the most severe first
-  affected: string[]; // the first names of the queues or tasks that have a problem
+  affected: string[]; // the first names of the queues or tasks that have the first problem
   notes: string[]; // other facts that may be of interest
   summary: string;
 }
@@ -40,7 +41,7 @@ const ofCluster: Record<string, [string, string]> = {
   no_live_worker: ['worker', 'no live worker'],
 };
 
-type Problem = [Tone, string];
+type Problem = [Tone, string, names?: string[]];
 
 /* Returns one problem for each kind of problem of schedules, such as "2 failing". */
 function scheduleProblems(causes: VerdictCause[]): Problem[] {
@@ -84,14 +85,15 @@ export function areasOf(s: ClusterStatus, work: Work | undefined, schedules: str
       ...scheduleProblems(unhealthy),
     ];
     const mine = derived.filter(([of, names]) => of === kind && names.length > 0);
-    for (const [, names, suffix] of mine) found.push(['warn', `${countText(names.length, kind)} ${suffix}`]);
-    const names = [...new Set(mine.flatMap(([, names]) => names))].map((name) => plain(name));
-    const affected = names.length > NAMES_SHOWN ? [...names.slice(0, NAMES_SHOWN), '…'] : names;
+    for (const [, names, suffix] of mine) found.push(['warn', `${countText(names.length, kind)} ${suffix}`, names]);
     const others = alarms.filter((alarm) => !isStall(alarm));
     if (others[0]) found.push([toneOf(others[0].severity), countText(others.length, 'alarm')]);
     const tones = [...found.map(([tone]) => tone), ...[...unhealthy, ...alarms].map((x) => toneOf(x.severity))];
     const stalls = new Set(alarms.filter(isStall).map((alarm) => alarm.name.replace('_', ' ')));
-    const problems = [...stalls, ...bySeverity(found).map(([, text]) => text)];
+    const sorted = bySeverity(found);
+    const problems = [...stalls, ...sorted.map(([, text]) => text)];
+    const names = ((stalls.size === 0 && sorted[0]?.[2]) || []).map((name) => plain(name));
+    const affected = names.length > NAMES_SHOWN ? [...names.slice(0, NAMES_SHOWN), '…'] : names;
     const tone = tones.includes('bad')
       ? 'bad'
       : tones.includes('warn')
@@ -108,6 +110,7 @@ export function areasOf(s: ClusterStatus, work: Work | undefined, schedules: str
   return [
     area('schedule', 'Schedules', '#/schedules', schedules, [
       note(work?.approvals.items.length, 'open approval', work?.approvals.next ? ' or more' : ''),
+      note(work?.paused.items.length, 'schedule', work?.paused.next ? ' or more paused' : ' paused'),
     ]),
     area(
       'task',
@@ -122,6 +125,8 @@ export function areasOf(s: ClusterStatus, work: Work | undefined, schedules: str
       note(queues.filter((q) => q.open_circuits > 0).length, 'queue', ' with an open circuit'),
     ]),
     area('worker', 'Workers', '#/cluster', `${String(s.worker_counts?.connected ?? 0)} connected`),
-    area('node', 'Nodes', '#/cluster', `${String(reachable)} of ${String(s.nodes.length)} reachable`),
+    area('node', 'Nodes', '#/cluster', `${String(reachable)} of ${String(s.nodes.length)} reachable`, [
+      note(s.nodes.filter((n) => n.draining).length, 'node', ' drained'),
+    ]),
   ];
 }

@@ -9,7 +9,7 @@ import { countOf, loadQueues, unfinished } from '../jobs/counts';
 import { loadGroups, membersLink, RETRYING, runRetries } from '../jobs/failures';
 import { Charts, numberText } from '../queues/charts';
 import { listProblems, type ScheduleProblem } from '../schedules/problems';
-import { useScheduleCount, Why } from '../schedules/schedules';
+import { listSome, useScheduleCount, Why } from '../schedules/schedules';
 import { type Found, scan } from '../ui/list';
 import { link, stepLink } from '../ui/route';
 import { loadSummary } from '../ui/status';
@@ -29,15 +29,16 @@ async function loadUpcoming(): Promise<Schedule[]> {
 }
 
 async function loadWork(): Promise<Work> {
-  const [unwell, upcoming, queues, failed, retrying, approvals] = await Promise.all([
+  const [unwell, paused, upcoming, queues, failed, retrying, approvals] = await Promise.all([
     listProblems(),
+    listSome({ only_paused: true }, ROWS),
     loadUpcoming(),
     loadQueues(),
     loadGroups({}),
     loadGroups({ state: RETRYING }),
     listApprovals(ROWS),
   ]);
-  return { unwell, upcoming, queues, failed, retrying, approvals };
+  return { unwell, paused, upcoming, queues, failed, retrying, approvals };
 }
 
 /* Describes the node's verdict, which `chronos check` also reports. The notes affect only the wording. */

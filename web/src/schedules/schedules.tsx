@@ -9,7 +9,7 @@ import { useLoad } from '../api/load';
 import { link } from '../ui/route';
 import { placesText, status, workersOf } from '../ui/status';
 import type { Schedule } from '../api/types';
-import { Act, Command, CRON_ENABLE, Empty, Heading, Shown, State, Time } from '../ui/ui';
+import { Act, ask, Command, CRON_ENABLE, Empty, Heading, Shown, State, Time } from '../ui/ui';
 import {
   countText,
   elapsedText,
@@ -18,8 +18,10 @@ import {
   isUnwell,
   isWorkflow,
   jobsOf,
+  namesText,
   now,
   oneLine,
+  pauseText,
   plain,
   problemOf,
   runState,
@@ -77,19 +79,19 @@ export async function findSchedules(f: Filter, at: number, rows: number, token: 
   );
 }
 
-const listSome = (only_unwell: boolean, rows: number): Promise<Found<Schedule>> =>
+export const listSome = (only: { only_unwell?: true; only_paused?: true }, rows: number): Promise<Found<Schedule>> =>
   scan(async (page_token, page_size) => {
-    const page = await call('ListSchedules', { only_unwell, page_size, page_token });
+    const page = await call('ListSchedules', { ...only, page_size, page_token });
     return { items: page.schedules, next: page.next_page_token };
   }, rows);
 
-const listUnwell = (): Promise<Found<Schedule>> => listSome(true, COUNTED);
+const listUnwell = (): Promise<Found<Schedule>> => listSome({ only_unwell: true }, COUNTED);
 
 /* Returns the number of schedules that the user may see, if it is known, and "+" if there are more. The status counts those of
  * all users. */
 export function useScheduleCount(): [number | undefined, string] {
   const isPartial = isScoped();
-  const { data } = useLoad(String(isPartial), async () => (isPartial ? listSome(false, COUNTED) : undefined), 6 * REFRESH_MS);
+  const { data } = useLoad(String(isPartial), async () => (isPartial ? listSome({}, COUNTED) : undefined), 6 * REFRESH_MS);
   return isPartial ? [data?.items.length, data?.next ? '+' : ''] : [caller.value && status.value?.schedules, ''];
 }
 
@@ -121,6 +123,24 @@ function Totals() {
   );
 }
 
+const pauseOf = (s: Schedule): string => pauseText(s.pause_reason, s.paused_until_ms);
+const pauseLine = (pause: string): string => pause && `Paused: ${pause}`;
+
+/* Keeps the schedules with the most common pause. A pause with another reason or end may be that of another user. */
+function withOnePause(all: Schedule[]): [Schedule[], string] {
+  const [[pause, own] = ['', []], ...others] = [...Map.groupBy(all, pauseOf)].sort((a, b) => b[1].length - a[1].length);
+  const kept = others.flatMap(([other, group]) => group.map((s) => `${s.spec.name} (${other || 'no reason'})`));
+  const lines = [pauseLine(pause), kept.length > 0 && `Not resumed now, because their pause is different: ${namesText(kept)}`];
+  return [own, lines.filter(Boolean).join('\n')];
+}
+
+/* The list does not show the reason for a pause, and its rows can move under the pointer. */
+async function askToResume(s: Schedule, after: () => void): Promise<void> {
+  const { name } = s.spec;
+  const text = 'It runs again from its next tick.';
+  if (await ask({ title: `Resume ${name}?`, text, warning: pauseLine(pauseOf(s)), label: 'Resume' })) await resume(name, after);
+}
+
 const bulkActions: BulkAction<Schedule>[] = [
   {
     verb: 'Pause',
@@ -138,6 +158,7 @@ const bulkActions: BulkAction<Schedule>[] = [
     done: 'resumed',
     effect: 'They run again from their next tick.',
     applies: (s) => s.paused && mayControl(s.spec),
+    narrow: withOnePause,
     batch: 1,
     run: async ([name = ''], tally) => {
       const [response, wider] = await endPause(name);
@@ -285,7 +306,7 @@ function Row({ s, reload, selection }: { s: Schedule; reload: () => void; select
               <Act
                 label={s.paused ? 'Resume' : 'Pause'}
                 about={name}
-                act={() => (s.paused ? resume(name, reload) : pause(name, reload))}
+                act={() => (s.paused ? askToResume(s, reload) : pause(name, reload))}
               />
             )}
           </div>

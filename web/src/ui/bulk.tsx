@@ -8,6 +8,7 @@ import { countText } from './words';
 
 const ITEMS_MAX = 10000;
 const NAMES_SHOWN = 50;
+const QUICK_PREVIEW_MAX = 20;
 
 export interface Selection<T> {
   chosen: Map<string, T>;
@@ -60,6 +61,8 @@ export interface BulkAction<T> {
   isPause?: boolean; // true if the confirmation asks for a reason and an end, which run then receives
   applies: (item: T) => boolean;
   check?: (item: T) => void; // throws the remedy if an item rules out the whole action
+  /* Returns the items that one question can cover, and a warning that describes them and the rest. */
+  narrow?: (items: T[]) => [T[], string];
   /* Finds the other objects that the action affects. The question shows the warning, and the message what has become of them. */
   preview?: (ids: string[]) => Promise<{ warning: string; outcome: () => Promise<string> }>;
   batch: number; // the number of items in one call of run
@@ -70,11 +73,11 @@ export interface BulkAction<T> {
 async function perform<T>(
   action: BulkAction<T>,
   chosen: string[],
-  targets: () => Promise<string[]>,
+  targets: () => Promise<[ids: string[], warning: string]>,
   noun: string,
 ): Promise<boolean> {
   const [rest, setRest] = unconfirmedRest<string[]>(action.verb, chosen.length > 0 ? [noun, chosen] : location.hash);
-  const ids = rest ?? (await targets()).sort();
+  const [ids, warning] = rest ? [rest, ''] : await targets();
   if (ids.length === 0) {
     tell(`None of these ${noun}s can be ${action.done}.`, { isError: true });
     return false;
@@ -82,9 +85,10 @@ async function perform<T>(
   const items = countText(ids.length, noun);
   const label = action.question?.(items) ?? `${action.verb} ${items}`;
   const code = ids.slice(0, NAMES_SHOWN).join(', ') + (ids.length > NAMES_SHOWN ? ', ...' : '');
+  if (action.preview && ids.length > QUICK_PREVIEW_MAX) tell(`Checking what depends on ${items}...`);
   const others = await action.preview?.(ids);
   const text = rest ? REST_ONLY : action.effect;
-  const question = { title: `${label}?`, text, warning: others?.warning, code, label, isDanger: action.isDanger };
+  const question = { title: `${label}?`, text, warning: others?.warning ?? warning, code, label, isDanger: action.isDanger };
   let how: Pause | undefined;
   if (!(await (action.isPause ? askToPause(question, (chosen) => (how = chosen)) : ask(question)))) return false;
   const batches = Array.from({ length: Math.ceil(ids.length / action.batch) }, (_, i) =>
@@ -124,23 +128,23 @@ export function BulkBar<T>(props: {
     chosen.size > 0 ? selected.some(applies) : props.isFiltered && (props.hasMore || props.shown.some(applies)),
   );
   if (actions.length + chosen.size === 0) return null;
-  const targets = async (action: BulkAction<T>): Promise<string[]> => {
-    const idsOf = (items: T[]): string[] =>
-      items.filter(action.applies).map((item) => {
-        action.check?.(item);
-        return idOf(item);
-      });
-    if (chosen.size > 0) return idsOf(selected);
-    const ids: string[] = [];
+  const targets = async (action: BulkAction<T>): Promise<[string[], string]> => {
+    const all = chosen.size > 0 ? selected.filter(action.applies) : await matches(action);
+    for (const item of all) action.check?.(item);
+    const [items, warning] = action.narrow?.(all) ?? [all, ''];
+    return [items.map(idOf).sort(), warning];
+  };
+  const matches = async (action: BulkAction<T>): Promise<T[]> => {
+    const items: T[] = [];
     let token = '';
     do {
       const found = await props.search(1000, token);
-      ids.push(...idsOf(found.items));
+      items.push(...found.items.filter(action.applies));
       token = found.next;
-      if (ids.length > ITEMS_MAX)
+      if (items.length > ITEMS_MAX)
         throw new Error(`More than ${countText(ITEMS_MAX, props.noun)} match. Narrow the filter, or use the command line.`);
     } while (token);
-    return ids;
+    return items;
   };
   return (
     <div class={chosen.size > 0 ? 'bulk floating' : 'bulk'} role="group" aria-label="Bulk actions">

@@ -1,6 +1,6 @@
 /* Turns the responses to writes into messages. A caller supplies the words for its action, and the response decides which of them
  * are true. */
-import { messageOf, UnknownOutcome } from '../api/api';
+import { messageOf, UnknownOutcome, withoutApiTerms } from '../api/api';
 import type { DependentRetry, RetryJobsResponse, SubmitJobResponse } from '../api/types';
 import { link } from './route';
 import { type Note, tell } from './ui';
@@ -52,7 +52,7 @@ const notRetriedText = ({ job_id, unique_key_held }: RetryJobsResponse['results'
 /* Reports the retry of the job @id, and returns the page of the job that does its work. @done describes a new job. */
 export function reportRetry(id: string, response: RetryJobsResponse, done: (retry: string) => string): string {
   const [result] = response.results;
-  if (result?.code !== 0) throw new Error(result?.message ?? 'The node returned no result for this job.');
+  if (result?.code !== 0) throw new Error(withoutApiTerms(result?.message ?? 'The node returned no result for this job.'));
   report({ ...response, existing: result.existing || result.unique_key_held }, done(result.job_id), {
     unchanged: `No job was created for ${id}, because ${notRetriedText(result)}.`,
   });
@@ -83,7 +83,7 @@ export class Tally {
     this.add(response, []);
     response.results.forEach((result, i) => {
       const own = ids.slice(i, i + 1);
-      if (result.code !== 0) this.addError(new Error(result.message), own);
+      if (result.code !== 0) this.addError(new Error(withoutApiTerms(result.message)), own);
       else this.add({ existing: result.existing || result.unique_key_held }, own, notRetriedText(result));
     });
   }
