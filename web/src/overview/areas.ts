@@ -92,7 +92,7 @@ export function areasOf(s: ClusterStatus, work: Work | undefined, schedules: str
     const stalls = new Set(alarms.filter(isStall).map((alarm) => alarm.name.replace('_', ' ')));
     const sorted = bySeverity(found);
     const problems = [...stalls, ...sorted.map(([, text]) => text)];
-    const names = ((stalls.size === 0 && sorted[0]?.[2]) || []).map((name) => plain(name));
+    const names = (stalls.size > 0 ? [] : (sorted[0]?.[2] ?? [])).map((name) => plain(name));
     const affected = names.length > NAMES_SHOWN ? [...names.slice(0, NAMES_SHOWN), '…'] : names;
     const tone = tones.includes('bad')
       ? 'bad'
