@@ -16,6 +16,7 @@
 #include "server/api/message_check.h"
 #include "server/api/schedules/deleted_rpc.h"
 #include "server/api/schedules/schedule_rpc.h"
+#include "server/api/schedules/shared_ticks.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -77,7 +78,7 @@ static void state_problems(struct explanation *x, const struct fsm_schedule *s,
                            const Chronos__Internal__V1__ScheduleRecord *rec) {
     const Chronos__V1__HealthReason reason = (Chronos__V1__HealthReason) s->health;
     struct api *a = x->call->api;
-    const char *warning = schedule_rpc_dependency_warning(a, rec, &a->scratch);
+    const char *warning = shared_ticks_warning(a, rec, &a->scratch);
     const struct overdue_rule rule = overdue_rule_of(a->replica);
     const struct overdue overdue = overdue_of(&rule, s);
 

@@ -156,11 +156,6 @@ int schedule_rpc_each_unhealthy(struct replica *r,
 /* If the job @job_seq is unfinished and is not running on a reachable worker, stores a sentence
  * with the reason in *ret, in the API's scratch arena. Returns 0 or a negative error. */
 int schedule_rpc_waiting_reason(struct api_call *call, uint64_t job_seq, char **ret) _must_check_;
-/* Returns a warning if the upstream schedules of @rec share no tick. Returns NULL if they do, or if
- * that cannot be determined quickly; the state machine then detects it when the ticks pass. */
-char *schedule_rpc_dependency_warning(struct api *a,
-                                      const Chronos__Internal__V1__ScheduleRecord *rec,
-                                      struct arena *arena);
 /* Copies the workers that the run of @tick skipped to @out. Returns 0 or a negative error. */
 int schedule_rpc_skipped_workers(struct fsm *f, const Chronos__Internal__V1__TickRecord *tick,
                                  struct arena *arena, Chronos__V1__TickOutcome *out) _must_check_;

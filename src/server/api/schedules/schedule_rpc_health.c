@@ -1,5 +1,4 @@
-/* Describes the health of a schedule, why its jobs wait, and dependencies that can never be
- * satisfied. Thread: the loop. */
+/* Describes the health of a schedule, and why its jobs wait. Thread: the loop. */
 #include "server/api/schedules/schedule_rpc.h"
 
 #include "base/patterns.h"
@@ -20,9 +19,6 @@
 #include <inttypes.h>
 
 #define RECORD_ARENA_BYTES_MAX (8UL * 1024 * 1024)
-/* These two bound the time that the search for a shared tick takes on the loop. */
-#define ANCESTORS_MAX 32
-#define SEARCH_STEPS_MAX 20000
 
 /* ---- waiting jobs ---------------------------------------------------------------------------- */
 
@@ -292,91 +288,4 @@ char *schedule_rpc_notify_warning(struct api_call *call, const Chronos__V1__Sche
                         "no notifier would receive its failures; name one, or \"none\", in the "
                         "schedule's rule or with \"chronos queue set %s --notify-to NAME\"",
                         queue);
-}
-
-/* ---- upstream schedules without a shared tick ------------------------------------------------ */
-
-struct ancestors {
-    uint64_t seqs[ANCESTORS_MAX];
-    size_t count;
-    struct timetable *roots[ANCESTORS_MAX]; /* owned; of the ancestors that have expressions */
-    size_t roots_count;
-    bool incomplete;
-};
-
-static void add_upstreams(struct ancestors *x, const Chronos__Internal__V1__ScheduleRecord *rec) {
-    for (size_t i = 0; i < rec->n_follows; i++) {
-        size_t k = 0;
-
-        while (k < x->count && x->seqs[k] != rec->follows[i])
-            k++;
-        if (k == ANCESTORS_MAX)
-            x->incomplete = true;
-        else if (k == x->count)
-            x->seqs[x->count++] = rec->follows[i];
-    }
-}
-
-static int visit(struct api *a, uint64_t seq, struct arena *arena, struct ancestors *x) {
-    Chronos__Internal__V1__ScheduleRecord *rec;
-    Chronos__V1__ScheduleSpec *spec;
-    int r = fsm_read_schedule(replica_fsm(a->replica), seq, arena, &rec);
-
-    if (r != 0)
-        return r;
-    add_upstreams(x, rec);
-    if (rec->n_follows > 0)
-        return 0;
-    spec = chronos__v1__schedule_spec__unpack(arena_pb(arena), rec->spec.len, rec->spec.data);
-    r = spec ? timetable_new(spec, ticks_zones(a->replica), &x->roots[x->roots_count], NULL)
-             : -ENOMEM;
-    x->roots_count += r == 0;
-    return r;
-}
-
-/* Searches for a tick of all roots after @after_s. Returns 0 if it finds one. Otherwise returns the
- * time up to which there is none, or CRON_NEVER. */
-static int64_t no_shared_tick_until(const struct ancestors *x, int64_t after_s) {
-    int64_t candidate_s = after_s + 1;
-    uint32_t steps = 0;
-    size_t agreeing = 0;
-
-    for (size_t i = 0; agreeing < x->roots_count; i = (i + 1) % x->roots_count) {
-        struct timetable_instant next = timetable_next(x->roots[i], candidate_s - 1, &steps);
-
-        if (next.at_s == CRON_NEVER || ++steps >= SEARCH_STEPS_MAX)
-            return next.at_s == CRON_NEVER ? CRON_NEVER : candidate_s;
-        agreeing = !next.is_tick ? 0 : next.at_s == candidate_s ? agreeing + 1 : 1;
-        candidate_s = next.at_s + !next.is_tick;
-    }
-    return 0;
-}
-
-char *schedule_rpc_dependency_warning(struct api *a,
-                                      const Chronos__Internal__V1__ScheduleRecord *rec,
-                                      struct arena *arena) {
-    struct ancestors x = {0};
-    char until[CIVIL_TEXT_BYTES];
-    int64_t until_s = 0;
-    struct arena own;
-
-    add_upstreams(&x, rec);
-    arena_init(&own, RECORD_ARENA_BYTES_MAX);
-    for (size_t i = 0; i < x.count && !x.incomplete; i++) {
-        arena_clear(&own);
-        if (visit(a, x.seqs[i], &own, &x) != 0)
-            x.incomplete = true;
-    }
-    arena_done(&own);
-    if (!x.incomplete && x.roots_count > 1)
-        until_s = no_shared_tick_until(&x, replica_wall(a->replica).ms / 1000);
-    for (size_t i = 0; i < x.roots_count; i++)
-        (void) timetable_unref(x.roots[i]);
-    if (until_s == 0)
-        return NULL;
-    return arena_printf(arena,
-                        "its upstream schedules have no tick in common%s%s, so it may never run; "
-                        "give them the same times, or make one of them depend on the other",
-                        until_s == CRON_NEVER ? "" : " up to at least ",
-                        until_s == CRON_NEVER ? "" : civil_print(until_s, "Z", until));
 }

@@ -4,6 +4,7 @@
 
 #include "server/api/access/access.h"
 #include "server/api/schedules/change_warnings.h"
+#include "server/api/schedules/shared_ticks.h"
 #include "server/api/access/redact.h"
 #include "server/api/validate/unused_options.h"
 #include "lib/job/job_id.h"
@@ -391,7 +392,7 @@ void schedule_rpc_reply(struct api_call *call, uint64_t seq, const struct replic
         schedule_rpc_fail_read(call, "the schedule", r);
         return;
     }
-    warning = schedule_rpc_dependency_warning(a, rec, &a->scratch);
+    warning = shared_ticks_warning(a, rec, &a->scratch);
     if (!warning)
         warning = change_warnings_calendars(a, rec, resp.schedule->spec);
     if (!warning)

@@ -8,6 +8,9 @@
 #include <errno.h>
 #include <string.h>
 
+/* These two bound the time that the search for a shared tick takes on the loop. */
+#define ANCESTORS_MAX 32
+#define SEARCH_STEPS_MAX 20000
 /* The search has a limited number of steps. If it covers less than this time, it proves nothing.
  * The ticks are then so frequent that the dependent's health soon reports the mistake. */
 #define CERTAIN_S (32LL * CIVIL_SECONDS_PER_DAY)
@@ -106,29 +109,29 @@ static int add_definition(struct api *a, struct slice packed, struct arena *aren
     return r == -ENOMEM ? r : 0;
 }
 
-/* Returns false if the timetables of @u have no common tick after @now_s. */
-static bool may_share_tick(const struct upstreams *u, int64_t now_s) {
-    int64_t at_s = now_s + 1; /* no earlier tick is common */
+/* Searches for a tick of all @count @timetables after @after_s. Returns 0 if it finds one.
+ * Otherwise returns the time up to which there is none, or CRON_NEVER. */
+static int64_t no_shared_tick_until(struct timetable *const *timetables, size_t count,
+                                    int64_t after_s) {
+    int64_t candidate_s = after_s + 1;
     uint32_t steps = 0;
+    size_t agreeing = 0;
 
-    for (size_t i = 0, agreed = 0; agreed < u->timetables_count; i++) {
-        const struct timetable_instant x =
-            timetable_next(u->timetables[i % u->timetables_count], at_s - 1, &steps);
+    for (size_t i = 0; agreeing < count; i = (i + 1) % count) {
+        struct timetable_instant next = timetable_next(timetables[i], candidate_s - 1, &steps);
 
-        if (x.at_s == CRON_NEVER)
-            return false;
-        if (steps > SCHEDULES_NEXT_STEPS_MAX)
-            return at_s < now_s + CERTAIN_S;
-        ASSERT(x.is_tick); /* there are no exclusions */
-        agreed = x.at_s == at_s ? agreed + 1 : 1;
-        at_s = x.at_s;
+        if (next.at_s == CRON_NEVER || ++steps >= SEARCH_STEPS_MAX)
+            return next.at_s == CRON_NEVER ? CRON_NEVER : candidate_s;
+        agreeing = !next.is_tick ? 0 : next.at_s == candidate_s ? agreeing + 1 : 1;
+        candidate_s = next.at_s + !next.is_tick;
     }
-    return true;
+    return 0;
 }
 
 int shared_ticks_find_mistake(struct api_call *call, char *const *after, size_t count,
                               shared_ticks_planned_fn *planned, void *arg, struct errtext *ret) {
     _cleanup_(upstreams_done) struct upstreams u = {0};
+    const int64_t now_s = replica_wall(call->api->replica).ms / 1000;
 
     add_names(&u, after, count);
     for (size_t i = 0; i < u.count; i++) {
@@ -141,7 +144,7 @@ int shared_ticks_find_mistake(struct api_call *call, char *const *after, size_t 
         if (r < 0)
             return r;
     }
-    if (may_share_tick(&u, replica_wall(call->api->replica).ms / 1000))
+    if (no_shared_tick_until(u.timetables, u.timetables_count, now_s) < now_s + CERTAIN_S)
         return 0;
     return errtext_fail(ret, 1,
                         "after: the upstream schedules have no tick in common, so this schedule "
@@ -164,4 +167,72 @@ bool shared_ticks_check(struct api_call *call, const Chronos__V1__ScheduleSpec *
     else if (r > 0 && !api_look_again(call))
         api_fail(call, RPC_INVALID_ARGUMENT, "spec.%s", why.s);
     return r == 0;
+}
+
+/* ---- the warning for a stored schedule, which considers exclusions and calendars too --------- */
+
+struct ancestors {
+    uint64_t seqs[ANCESTORS_MAX];
+    size_t count;
+    struct timetable *roots[ANCESTORS_MAX]; /* owned; of the ancestors that have expressions */
+    size_t roots_count;
+    bool incomplete;
+};
+
+static void add_upstreams(struct ancestors *x, const Chronos__Internal__V1__ScheduleRecord *rec) {
+    for (size_t i = 0; i < rec->n_follows; i++) {
+        size_t k = 0;
+
+        while (k < x->count && x->seqs[k] != rec->follows[i])
+            k++;
+        if (k == ANCESTORS_MAX)
+            x->incomplete = true;
+        else if (k == x->count)
+            x->seqs[x->count++] = rec->follows[i];
+    }
+}
+
+static int visit(struct api *a, uint64_t seq, struct arena *arena, struct ancestors *x) {
+    Chronos__Internal__V1__ScheduleRecord *rec;
+    Chronos__V1__ScheduleSpec *spec;
+    int r = fsm_read_schedule(replica_fsm(a->replica), seq, arena, &rec);
+
+    if (r != 0)
+        return r;
+    add_upstreams(x, rec);
+    if (rec->n_follows > 0)
+        return 0;
+    spec = chronos__v1__schedule_spec__unpack(arena_pb(arena), rec->spec.len, rec->spec.data);
+    r = spec ? timetable_new(spec, ticks_zones(a->replica), &x->roots[x->roots_count], NULL)
+             : -ENOMEM;
+    x->roots_count += r == 0;
+    return r;
+}
+
+char *shared_ticks_warning(struct api *a, const Chronos__Internal__V1__ScheduleRecord *rec,
+                           struct arena *arena) {
+    struct ancestors x = {0};
+    char until[CIVIL_TEXT_BYTES];
+    int64_t until_s = 0;
+    struct arena own;
+
+    add_upstreams(&x, rec);
+    arena_init(&own, SCHEDULES_JOB_ARENA_BYTES);
+    for (size_t i = 0; i < x.count && !x.incomplete; i++) {
+        arena_clear(&own);
+        if (visit(a, x.seqs[i], &own, &x) != 0)
+            x.incomplete = true;
+    }
+    arena_done(&own);
+    if (!x.incomplete && x.roots_count > 1)
+        until_s = no_shared_tick_until(x.roots, x.roots_count, replica_wall(a->replica).ms / 1000);
+    for (size_t i = 0; i < x.roots_count; i++)
+        (void) timetable_unref(x.roots[i]);
+    if (until_s == 0)
+        return NULL;
+    return arena_printf(arena,
+                        "its upstream schedules have no tick in common%s%s, so it may never run; "
+                        "give them the same times, or make one of them depend on the other",
+                        until_s == CRON_NEVER ? "" : " up to at least ",
+                        until_s == CRON_NEVER ? "" : civil_print(until_s, "Z", until));
 }

@@ -24,3 +24,7 @@ int shared_ticks_find_mistake(struct api_call *call, char *const *after, size_t 
  * failed, or will be restarted. */
 bool shared_ticks_check(struct api_call *call, const Chronos__V1__ScheduleSpec *spec,
                         const Chronos__Internal__V1__ScheduleRecord *rec);
+/* Returns a warning if the upstream schedules of @rec share no tick. Returns NULL if they do, or if
+ * that cannot be determined quickly; the state machine then detects it when the ticks pass. */
+char *shared_ticks_warning(struct api *a, const Chronos__Internal__V1__ScheduleRecord *rec,
+                           struct arena *arena);
