@@ -21,7 +21,7 @@ MUTANTS = [
      "return failure(str(cause), output=output, **fields)", "return failure(str(cause), output=output)",
      conformance("failures", "a final failure is not retried")),
     ("python-snooze-has-no-delay", HANDLER,
-     '"ATTEMPT_OUTCOME_SNOOZED", "retry_after_ms": cause.delay_ms}', '"ATTEMPT_OUTCOME_SNOOZED", "retry_after_ms": 1}',
+     '"retry_after_ms": cause.delay_ms, **own}', '"retry_after_ms": 1, **own}',
      conformance("failures", "a snooze delays the job")),
     ("python-falsy-result-becomes-null", EXECUTE,
      'b"null" if value is None else', 'b"null" if not value else',

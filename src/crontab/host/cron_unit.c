@@ -24,11 +24,11 @@ static const char harmless[] =
     "StandardOutput StandardError KillMode=process IgnoreSIGPIPE=false IgnoreSIGPIPE=no "
     "TasksMax=infinity ExecStart=/usr/sbin/cron ExecStart=/usr/sbin/crond ExecStart=/usr/bin/crond";
 
-/* These keys limit what an entry can access, or where it runs. */
+/* These keys limit what an entry can access or where it runs, or are exceptions to such limits. */
 static const char restricting[] =
-    "@(Protect*|Private*|Restrict*|Inaccessible*|ReadOnly*|NoExecPaths|TemporaryFileSystem|Bind*"
-    "Paths|"
-    "IPAddressDeny|SocketBindDeny|NetworkNamespacePath|RootDirectory|RootImage|NoNewPrivileges|"
+    "@(Protect*|Private*|Restrict*|Inaccessible*|ReadOnly*|ReadWrite*|?(No)ExecPaths|Bind*Paths|"
+    "IPAddress@(Deny|Allow)|SocketBind@(Deny|Allow)|TemporaryFileSystem|NetworkNamespacePath|"
+    "RootDirectory|RootImage|NoNewPrivileges|"
     "CapabilityBoundingSet|SystemCallFilter|AppArmorProfile|SELinuxContext|RequiresMountsFor|"
     "Requires|Requisite|BindsTo|Condition*|Assert*|ExecCondition)=*";
 

@@ -170,7 +170,7 @@ static struct jm_result submit_new(struct job_model *m,
 
     if (r.code != FSM_OK)
         return r;
-    if (jm_child_is_owed(m, &job))
+    if (jm_child_is_owed(m, &job) && job.max_attempts != 1 && !job.spec.unique_rejects)
         m->stats[SIM_STAT_CHILDREN_MADE_UP] += create_new(m, job, x).code == FSM_OK;
     return create_new(m, job, x);
 }

@@ -133,13 +133,6 @@ static void define_retired(struct schedule_model *m, struct model_schedule *s,
     s->boot_retired = retired && spec->n_cron > 0 && strcmp(spec->cron[0], "@reboot") == 0;
 }
 
-/* A schedule follows no trigger that is older than its dependencies @b. */
-static void start_following(const struct schedule_model *m, struct model_schedule *s,
-                            const struct model_before *b) {
-    if (m->level >= MODEL_REQUESTED_LEVEL && b->count > 0)
-        s->forgotten_trigger = m->index;
-}
-
 static void define(struct schedule_model *m, struct model_schedule *s,
                    const Chronos__Internal__V1__PutSchedule *p, const struct model_before *b) {
     Chronos__V1__ScheduleSpec *spec = spec_of(m, p);
@@ -188,9 +181,6 @@ static void define(struct schedule_model *m, struct model_schedule *s,
     model_revise(m, s, model_definition_hash(m->world, p->spec, p->job),
                  b->count != s->before_count ||
                      memcmp(b->seqs, s->before, b->count * sizeof(b->seqs[0])) != 0);
-    if (b->count != s->before_count ||
-        memcmp(b->seqs, s->before, b->count * sizeof(b->seqs[0])) != 0)
-        start_following(m, s, b);
     memcpy(s->before, b->seqs, sizeof(s->before));
     s->before_count = b->count;
     s->when = b->when;
@@ -239,7 +229,6 @@ static void restore(struct schedule_model *m, struct model_schedule *s,
     model_deleted_unlink(m, s);
     link_schedule(m, s);
     model_touch(m, &s->pause);
-    start_following(m, s, b);
     /* A definition names its upstream schedules, so only other names make another revision. */
     memcpy(s->before, b->seqs, sizeof(s->before));
     s->before_count = same_names ? b->count : b->count == 0;

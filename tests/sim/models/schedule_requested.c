@@ -116,7 +116,7 @@ void model_pass_values(struct schedule_model *m, const Chronos__Internal__V1__Ru
             continue;
         model_touch(m, &s->pause);
         x = &s->inherited[s->inherited_count++ % ARRAY_LEN(s->inherited)];
-        s->forgotten_trigger = MAX(s->forgotten_trigger, x->trigger);
+        s->forgotten_trigger = x->trigger;
         *x = (struct model_values){m->index, jm_params_hash(r->dependents[i]->params)};
     }
 }

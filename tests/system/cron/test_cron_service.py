@@ -98,6 +98,7 @@ def test_restrictions(c: checks.Checks, w: World) -> None:
     w.start_daemon(DEBIAN, "-f", "-L", "6")
     for text, key in (("[Service]\nIPAddressDeny=any\n", "IPAddressDeny="),
                       ("[Service]\nInaccessiblePaths=/srv\nInaccessiblePaths=/opt\n", "InaccessiblePaths="),
+                      ("[Service]\nIPAddressAllow=localhost\nIPAddressDeny=any\n", "IPAddressAllow="),
                       ("[Unit]\nRequiresMountsFor=/srv\n", "RequiresMountsFor="),
                       ("[Unit]\nConditionPathExists=/etc\n", "ConditionPathExists=")):
         write(own, text)

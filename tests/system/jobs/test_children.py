@@ -158,16 +158,18 @@ def test_repeats(c: Checks, w: Cluster) -> None:
 
 def test_equal_submits(c: Checks, w: Cluster) -> None:
     def use(a: Json, key: str, request: str = "") -> str:
-        return str(call(w, "SubmitJob", spec={"task": {"name": f"equal-{key}"}}, parent=parent_of(a, key),
-                        idempotency_key=request)["job_id"])
+        spec = {"task": {"name": f"equal-{key}"}, **options.get(key, {})}
+        return str(call(w, "SubmitJob", spec=spec, parent=parent_of(a, key), idempotency_key=request)["job_id"])
 
     def count(key: str) -> int:
         return sum(get(w, job_id)["spec"]["task"]["name"] == f"equal-{key}" for job_id in children(w, parent))
 
+    options: dict[str, Json] = {"once": {"max_attempts": 1},
+                                "exclusive": {"unique": {"key": "equal", "on_conflict": "UNIQUE_CONFLICT_REFUSE"}}}
     parent = submit(w, "equal")
     with worker_of(w, "equal") as worker:
         first = worker.take()
-        ids = {key: use(first, key, f"first-{key}") for key in ("early", "late", "single")}
+        ids = {key: use(first, key, f"first-{key}") for key in ("early", "late", "single", *options)}
         use(first, "early")
         worker.report([first], "RELEASED")
         second = worker.take()
@@ -176,6 +178,10 @@ def test_equal_submits(c: Checks, w: Cluster) -> None:
         c.equal("a key with one use does", use(second, "late"), ids["late"])
         use(second, "late")
         c.equal("its second use also creates the job for the first", count("late"), 3)
+        for key in options:
+            call(w, "CancelJob", job_id=use(second, key))
+            use(second, key)
+            c.equal(f"but not if the request forbids duplicates: {key}", count(key), 2)
         for request in ("first-single", "second-single", "second-single"):
             c.equal("a request that is repeated with its idempotency key is one use",
                     (use(second, "single", request), count("single")), (ids["single"], 1))

@@ -203,27 +203,6 @@ def test_values(c: Checks, w: World) -> None:
     c.equal("a variable needs a choice too", w.cluster.cli("schedule", "trigger", "plain", "-e", "DRY=1")[0], 1)
 
 
-def test_new_dependent(c: Checks, w: World) -> None:
-    for name in "dry", "other":
-        w.create(name, "--cron", "@manual")
-    w.create("edited", "--after", "other")
-    w.create("restored", "--after", "dry")
-    w.cli("schedule", "delete", "restored")
-    w.cli("schedule", "trigger", "dry", "-e", "DRY=1")
-    w.create("created", "--after", "dry")
-    w.cli("schedule", "update", "edited", "--unset", "after", "--after", "dry")
-    w.cli("schedule", "restore", "restored")
-    dependents = "created", "edited", "restored"
-    for name in "dry", *dependents:
-        w.open(name)
-    w.days("dry", 1)
-    c.equal("no dependent follows a trigger that is older than its dependency",
-            [w.days(name, 0) for name in dependents], [[]] * 3)
-    c.equal("and each stays healthy", [w.get(name)["health"].get("message", "") for name in dependents], [""] * 3)
-    w.cli("schedule", "trigger", "dry", "--wait")
-    c.equal("each follows the next one", [len(w.days(name, 1)) for name in dependents], [1] * 3)
-
-
 def test_env_file(c: Checks, w: World) -> None:
     (w.dir / "app.env").write_text("DRY=file\nOTHER=file\n")
     job = {"env_file": str(w.dir / "app.env"), "shell": f"echo $DRY $OTHER >>{w.dir / 'purge'}"}
@@ -239,6 +218,6 @@ def test_env_file(c: Checks, w: World) -> None:
 if __name__ == "__main__":
     world = World(1)
     parts = [test_policies, test_dependent, test_paused_dependent, test_fan_in, test_regular_ticks,
-             test_pause_and_cancel, test_values, test_new_dependent, test_env_file, test_catch_up]
+             test_pause_and_cancel, test_values, test_env_file, test_catch_up]
     checks.run(*checks.bind(world, test_skipped_trigger, *(parts if FEATURE_LEVEL >= 10 else [test_held_level])),
                on_failure=world.cluster.print_logs)

@@ -310,7 +310,9 @@ class Runner(Recorder):
             if not known.is_ambiguous:
                 known.attempt, known.is_received = attempt, True
                 return known.job["id"], True
-            if known.is_received:  # That submit may have been meant for other work.
+            forbids_duplicates = request.spec.get("max_attempts") == 1 or \
+                request.spec.get("unique", {}).get("on_conflict") == "UNIQUE_CONFLICT_REFUSE"
+            if known.is_received and not forbids_duplicates:  # That submit may have been meant for other work.
                 known.is_received = False
                 self._admit(request, earlier, parent)
         job_id, existing = self._admit(request, earlier, parent)

@@ -17,7 +17,8 @@ function pathOf(script: string): string {
  * for its caller is skipped, because importing its module declares nothing.
  */
 export function runningModule(): string {
-  const site = getCallSites(FRAMES_MAX).find(({ functionName, scriptName }) => !functionName && pathOf(scriptName));
+  // The inspector lists the compiled scripts, so their sources must not replace them.
+  const site = getCallSites(FRAMES_MAX, { sourceMap: false }).find(({ functionName, scriptName }) => !functionName && pathOf(scriptName));
   return pathOf(site?.scriptName ?? '');
 }
 

@@ -116,7 +116,8 @@ export class EagerCluster implements Destination {
     const [siblings, place] = [this.children.get(parent?.jobId) ?? new Map<string, Child>(), `${spec.queue ?? ''} ${parent?.key ?? ''}`];
     const [child, attempt] = [known ? undefined : siblings.get(place), `${parent?.jobId ?? ''} ${parent?.fencingToken ?? 0}`];
     if (child) child.isAmbiguous ||= child.attempt === attempt;
-    if (child?.isAmbiguous && child.isReceived) {
+    const forbidsDuplicates = spec.maxAttempts === 1 || spec.unique?.onConflict === 'UNIQUE_CONFLICT_REFUSE';
+    if (child?.isAmbiguous && child.isReceived && !forbidsDuplicates) {
       child.isReceived = false; // That submit may have been meant for other work.
       await this.submit({ ...request, idempotencyKey: undefined }, earlier, parent);
     }

@@ -214,6 +214,18 @@ static bool has_used(const struct record_child *known, uint64_t token) {
     return token == known->fencing_token || (token < known->fencing_token && known->is_received);
 }
 
+/* Returns true if the job of @x must not be created in case it is needed. Its submitter prefers a
+ * missing job to a second one. */
+static bool forbids_duplicates(const struct admission *x) {
+    struct record_job_spec spec;
+    struct record_unique unique;
+
+    return x->job.max_attempts == 1 ||
+           (record_decode(&record_shape_job_spec, x->job.spec, &spec, NULL) == 0 &&
+            record_decode(&record_shape_unique, spec.unique, &unique, NULL) == 0 &&
+            unique.on_conflict == CHRONOS__V1__UNIQUE_CONFLICT__UNIQUE_CONFLICT_REFUSE);
+}
+
 /* Creates the child, or finds the one of an earlier attempt. */
 static int admit_keyed(struct fsm *f, struct apply *a, const struct parent *p,
                        const struct admission *x, struct fsm_result *res) {
@@ -230,7 +242,7 @@ static int admit_keyed(struct fsm *f, struct apply *a, const struct parent *p,
     known.is_ambiguous |= has_used(&known, token);
     if (known.job_seq > 0 && !known.is_ambiguous)
         r = reuse(f, a, p, &known, res);
-    else if (known.is_received) /* that submit may have been meant for other work */
+    else if (known.is_received && !forbids_duplicates(x)) /* that use may have meant other work */
         r = create(f, a, *x, &known, &(struct fsm_result){.code = FSM_OK});
     if (r == 0 && res->code == FSM_EXISTING)
         known.is_received = true;

@@ -39,21 +39,11 @@ static const char *unacceptable(const struct fsm *f, const struct item_put_sched
     return NULL;
 }
 
-/* Keeps the loaded schedule from following the earlier triggers of its new upstream schedules. It
- * has not received their values, and its defaults could turn a dry run into a real one. */
-static void ignore_earlier_triggers(struct fsm *f, const struct apply *a,
-                                    const struct follow_wants *after) {
-    if (f->feature_level >= FSM_REQUESTED_LEVEL && after->count > 0)
-        f->work->rec.forgotten_trigger = a->index;
-}
-
 /* The definition's part of the record. */
 static void define(struct fsm *f, const struct item_put_schedule *s,
                    const struct follow_wants *after, const struct apply *a, uint64_t begun_index) {
     struct record_schedule *rec = &f->work->rec;
 
-    if (!slice_equal(rec->follows, after->packed))
-        ignore_earlier_triggers(f, a, after);
     rec->follows = after->packed;
     if (after->count > 0)
         rec->watermark_s = 0; /* it has no ticks of its own */
@@ -315,7 +305,6 @@ static int restore(struct fsm *f, struct apply *a, const struct item_put_schedul
     f->work->ran_count = ran_count;
     if (r == 0)
         r = revisions_add(f, a, s->spec, s->job);
-    ignore_earlier_triggers(f, a, after);
     define(f, s, after, a, a->index - 1);
     schedules_set_slot_limit(f, view, rec);
     if (s->paused) {

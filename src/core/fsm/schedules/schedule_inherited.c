@@ -3,8 +3,7 @@
  * The values are stored when the trigger is applied, and found later by the tick's trigger. They
  * therefore also reach a run that has waited, or that follows a manual retry. The list is bounded.
  * A trigger that may have been removed from it does not run, because the defaults could turn a dry
- * run into a real one. Neither does a trigger that is older than the dependency. Thread: the loop.
- */
+ * run into a real one. Thread: the loop. */
 #include "core/fsm/schedules/schedule_internal.h"
 
 #include <errno.h>
@@ -47,10 +46,8 @@ static int append(struct fsm *f, uint64_t trigger, struct slice params) {
     for (struct slice list = kept; take_entry(&list, &other, &ignored);)
         count++;
     while ((count >= ENTRIES_MAX || kept.len + params.len > LIST_BYTES_MAX) &&
-           take_entry(&kept, &other, &ignored)) {
-        rec->forgotten_trigger = MAX(rec->forgotten_trigger, other);
+           take_entry(&kept, &rec->forgotten_trigger, &ignored))
         count--;
-    }
     packed = arena_alloc(&f->arena, kept.len + HEADER_BYTES_MAX + params.len);
     if (!packed)
         return -ENOMEM;
