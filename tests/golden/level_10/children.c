@@ -28,7 +28,7 @@ static struct bytes *child_of(const struct writer *w,
     named.fencing_token = parent->fencing_token;
     named.key = pb_text("0123456789abcdef");
     item.queue = pb_text(QUEUE);
-    item.max_attempts = 1;
+    item.max_attempts = 3;
     item.spec = pb_binary("\x12\x04true");
     item.parent = &named;
     return COMMAND_OF(SUBMIT_JOB, SubmitJob, item, w->now_ms);
