@@ -17,6 +17,8 @@
 #define NAMES_MAX 10000
 #define CONFIRM_MS 3000 /* the wait for the hosts of paused crontab entries */
 #define CONFIRM_LOOK_MS 100
+/* This default distinguishes such a pause from one that another user has set without a reason. */
+#define LABEL_REASON "paused by label"
 
 /* ---- get --------------------------------------------------------------------------------------
  */
@@ -72,7 +74,8 @@ struct pausing {
     const struct pause_values *v;
     const char *done;
     const ProtobufCMessage *request;
-    char **name; /* in the request */
+    char **name;   /* in the request */
+    char **reason; /* in the request; NULL for a resume */
     struct client *client;
     size_t count;
     int worst;
@@ -162,9 +165,49 @@ static void pause_named(struct pausing *p, const char *name) {
     p->count++;
 }
 
+/* Pauses @s. If it is already paused without an end, it keeps the reason of that pause. */
 static int pause_listed(void *arg, const Chronos__V1__Schedule *s) {
-    pause_named(arg, s->spec->name);
+    struct pausing *p = arg;
+    char *reason = *p->reason;
+
+    if (schedule_has_own_pause(s) && !schedule_hides_own_pause(s) && s->paused_until_ms == 0 &&
+        p->until_ms == 0)
+        *p->reason = s->pause_reason;
+    pause_named(p, s->spec->name);
+    *p->reason = reason;
     return 0;
+}
+
+static int resume_listed(void *arg, const Chronos__V1__Schedule *s) {
+    struct pausing *p = arg;
+
+    if (!p->v->reason || (schedule_has_own_pause(s) && strcmp(s->pause_reason, p->v->reason) == 0))
+        pause_named(p, s->spec->name);
+    return 0;
+}
+
+/* The first paused schedule that a label selects. */
+struct first_pause {
+    char name[SCHEMA_SCHEDULE_SPEC_NAME_BYTES_MAX + 1];
+    char reason[SCHEMA_PAUSE_SCHEDULE_REQUEST_REASON_BYTES_MAX + 1];
+};
+
+/* Fails if the pause of @s has another reason than the first one, and may be another user's. */
+static int check_same_reason(void *arg, const Chronos__V1__Schedule *s) {
+    struct first_pause *first = arg;
+
+    if (!schedule_has_own_pause(s))
+        return 0;
+    if (!first->name[0]) {
+        (void) snprintf(first->name, sizeof(first->name), "%s", s->spec->name);
+        (void) snprintf(first->reason, sizeof(first->reason), "%s", s->pause_reason);
+    }
+    if (strncmp(first->reason, s->pause_reason, sizeof(first->reason) - 1) == 0)
+        return 0;
+    return cli_usage(
+        "--label selects pauses with different reasons, so none was ended: %s has "
+        "\"%s\", and %s has \"%s\"; select one with --reason, or name the schedules",
+        first->name, first->reason, s->spec->name, s->pause_reason);
 }
 
 static int pause_each(struct pausing *p, char **names, size_t count) {
@@ -184,13 +227,16 @@ static int pause_each(struct pausing *p, char **names, size_t count) {
         pause_named(p, "");
     for (size_t i = 0; i < count; i++)
         pause_named(p, names[i]);
-    if (f.labels->count > 0)
-        r = schedule_each(p->client, &f, pause_listed, p);
+    if (f.labels->count > 0 && !p->reason && !p->v->reason)
+        r = schedule_each(p->client, &f, check_same_reason, &(struct first_pause){});
+    if (r == 0 && f.labels->count > 0)
+        r = schedule_each(p->client, &f, p->reason ? pause_listed : resume_listed, p);
     if (r == 0 && p->worst == EXIT_CODE_OK)
         await_hosts(p, names, count);
     p->client = client_free(p->client);
     if (r == 0 && p->count == 0) {
-        fprintf(stderr, "chronos: no schedule has these labels\n");
+        fprintf(stderr, "chronos: no schedule has these labels%s\n",
+                !p->reason && p->v->reason ? " and a pause with this reason" : "");
         return EXIT_CODE_NOT_FOUND;
     }
     return r != 0 ? r : p->worst;
@@ -199,7 +245,8 @@ static int pause_each(struct pausing *p, char **names, size_t count) {
 static int run_pause(void *values, char **rest, size_t rest_count) {
     const struct pause_values *v = values;
     Chronos__V1__PauseScheduleRequest req = CHRONOS__V1__PAUSE_SCHEDULE_REQUEST__INIT;
-    struct pausing p = {.v = v, .done = "paused", .request = &req.base, .name = &req.name};
+    struct pausing p = {
+        .v = v, .done = "paused", .request = &req.base, .name = &req.name, .reason = &req.reason};
     const struct arg_list names = {.items = (void *) rest, .count = rest_count};
     const int64_t start_ms = cli_now_ms();
     const struct lost_selector selector = {.names = &names, .labels = &v->labels};
@@ -210,7 +257,9 @@ static int run_pause(void *values, char **rest, size_t rest_count) {
     p.until_ms = req.until_ms;
     req.drop_buffered = v->drop_buffered;
     req.in_group = rest_count > 1 || v->labels.count > 0;
-    req.reason = (char *) (uintptr_t) (v->reason ? v->reason : "");
+    req.reason = (char *) (uintptr_t) (v->reason             ? v->reason
+                                       : v->labels.count > 0 ? LABEL_REASON
+                                                             : "");
     if (r == 0)
         r = pause_each(&p, rest, rest_count);
     if (r == 0)
@@ -226,6 +275,8 @@ static int run_resume(void *values, char **rest, size_t rest_count) {
     struct arg_list names = {.items = (void *) rest, .count = rest_count};
     int r;
 
+    if (p.v->reason && p.v->labels.count == 0)
+        return cli_usage("--reason needs --label");
     p.lost.common = &p.v->common;
     r = pause_each(&p, rest, rest_count);
     p.lost.selector = (struct lost_selector){.names = &names, .labels = &p.v->labels};
@@ -261,6 +312,8 @@ static const struct arg_option pause_options[] = {
 static const struct arg_option resume_options[] = {
     LIST_OPTION("label", 'l', "KEY=VALUE", PAUSE_AT(labels),
                 "select all schedules with this label"),
+    {"reason", 0, ARG_TEXT, "TEXT", "with --label, end only the pauses that have this reason", NULL,
+     NULL, PAUSE_AT(reason), 0, 0},
     FLAG_OPTION("all", 0, PAUSE_AT(all), "end the global pause"),
     CLI_COMMON_OPTIONS,
 };

@@ -98,6 +98,15 @@ def test_several_schedules(c: checks.Checks, w: World) -> None:
     out, _ = w.run("schedule", "pause", "--label", "team=a", "--until", "1h", "--drop-buffered")
     c.equal("each schedule has its own outcome", out, "other paused\nreport already paused\n")
     c.equal("--drop-buffered leaves the longer pause", w.stored(TARGETS[0]), (True, "incident"))
+    w.run("schedule", "resume", "other")
+    for reason in "", "incident":
+        w.run("schedule", "pause", "report", "--reason", reason)
+        w.run("schedule", "pause", "--label", "team=a")
+        c.equal("a pause by label keeps another reason", w.stored(TARGETS[0]), (True, reason))
+        code, out, err = w.cli("schedule", "resume", "--label", "team=a")
+        c.check("a resume by label rejects different reasons", code == 2 and not out and "--reason" in err, err)
+        out, _ = w.run("schedule", "resume", "--label", "team=a", "--reason", "paused by label")
+        c.equal("and ends only the selected pause", (out, w.stored(TARGETS[0])), ("other resumed\n", (True, reason)))
     w.run("schedule", "resume", "--label", "team=a")
 
 
