@@ -139,6 +139,8 @@ def test_priorities(c, w):
                 sorted(results, key=lambda priority: w.job(results[priority]).raw["started_at_ms"]), expected)
         retried = w.app.AsyncResult(senders[order].send_task("flaky", queue=order, priority=5).id)
         c.equal("a worker without the option retries a task that has a priority", value(retried), 2)
+        first, second = (w.tasks.add.s(*args).set(queue=order) for args in ((1, 1), (3,)))
+        c.equal("and continues a chain whose later link has one", value((first | second.set(priority=7))()), 5)
         stop(worker)
 
 

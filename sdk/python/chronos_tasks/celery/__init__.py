@@ -145,10 +145,10 @@ class Channel(virtual.Channel):
                 raise ImproperlyConfigured("Chronos carries only tasks, and only with task_protocol 2")
             if "delivery_tag" in properties and _migration.is_calling():  # It has declared the queues that it reads.
                 return _migration.submit(broker, self._bound_queues(exchange, routing_key, set()), message)
-            running = (task := get_current_worker_task()) and task.request.delivery_info or {}
-            check_priority(broker, message["headers"]["task"], properties.get("priority"), running.get("priority"))
+            app = _worker.sending_app()
+            check_priority(broker, message["headers"]["task"], properties.get("priority"), is_worker=bool(app))
             submit = broker.submit
-            if (app := _worker.sending_app()) and app in self.connection.apps():
+            if app and app in self.connection.apps():
                 submit = functools.partial(_deferred.submit, broker, control_queue_of(app), deferred=deferred)
             for queue in self._queues_for(exchange, routing_key):
                 submit(task_spec(broker, queue, message), keys.setdefault(queue, _new_key()))

@@ -255,14 +255,18 @@ def _level(priority: Any) -> int:
     return min(max(int(priority or 0), 0), PRIORITY_MAX)
 
 
-def check_priority(broker: Broker, task: str, priority: Any, accepted: Any = None) -> None:
+def check_priority(broker: Broker, task: str, priority: Any, *, is_worker: bool = False) -> None:
     """Raises ChronosError if a task has a priority, and the URL does not state the order of priorities.
 
-    `accepted` is the priority of the running task. It is permitted, because an error would lose that task's retry.
+    A worker's send only warns, because an error would lose a retry, a callback or the rest of a chain or chord.
     """
-    if not broker.first_priority and _level(priority) not in (0, _level(accepted)):
-        raise ChronosError(f"task {task} has the priority {priority}, but brokers differ in the order of priorities; "
-                           f"{_options.PRIORITY_ADVICE}")
+    if broker.first_priority or not _level(priority):
+        return
+    problem = (f"task {task} has the priority {priority}, but brokers differ in the order of priorities; "
+               f"{_options.PRIORITY_ADVICE}")
+    if not is_worker:
+        raise ChronosError(problem)
+    _options.warn_once("", "priority", problem)
 
 
 def _size_advice(message: Message) -> str:
