@@ -30,7 +30,7 @@ static const char restricting[] =
     "IPAddress@(Deny|Allow)|SocketBind@(Deny|Allow)|TemporaryFileSystem|NetworkNamespacePath|"
     "RootDirectory|RootImage|NoNewPrivileges|"
     "CapabilityBoundingSet|SystemCallFilter|AppArmorProfile|SELinuxContext|RequiresMountsFor|"
-    "Requires|Requisite|BindsTo|Condition*|Assert*|ExecCondition)=*";
+    "Requires|Requisite|BindsTo|Condition*|Assert*|ExecCondition|ExecStartPre)=*";
 
 /* Returns the assignments of the file @path, each as "\nKEY=VALUE". It omits the limits and other
  * process settings that systemd ignores, so that an earlier assignment stays in effect. */
@@ -84,7 +84,7 @@ static const char *read_drop_ins(const char *pattern, struct arena *arena) {
 }
 
 static bool is_off(const char *value) {
-    static const char off[] = "no false off 0";
+    static const char off[] = "no false off 0 default ~";
 
     return !value[0] || words_have(off, ' ', value, strlen(value));
 }
@@ -140,6 +140,9 @@ struct cron_unit cron_unit_read(struct arena *arena) {
         if (!line[0] || !line[len + 1] ||
             strstr(FORMAT("\n%s", rest ? rest : ""), FORMAT("\n%.*s=", len, line)))
             continue;
+        if (fnmatch(restricting, line, FNM_EXTMATCH) == 0 &&
+            !strstr(u.restrictions, FORMAT(" %.*s=", len, line)))
+            continue; /* it is off, or the worker has it too */
         if (!strchr(line, ' ') && service_setting_read(line, &(struct spawn_settings){0}))
             u.reproduced = FORMAT("%s %s", u.reproduced, line);
         else if (!words_have(harmless, ' ', line, (size_t) len) &&

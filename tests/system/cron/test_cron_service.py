@@ -99,6 +99,7 @@ def test_restrictions(c: checks.Checks, w: World) -> None:
     for text, key in (("[Service]\nIPAddressDeny=any\n", "IPAddressDeny="),
                       ("[Service]\nInaccessiblePaths=/srv\nInaccessiblePaths=/opt\n", "InaccessiblePaths="),
                       ("[Service]\nIPAddressAllow=localhost\nIPAddressDeny=any\n", "IPAddressAllow="),
+                      ("[Service]\nExecStartPre=/bin/test -e /etc\n", "ExecStartPre="),
                       ("[Unit]\nRequiresMountsFor=/srv\n", "RequiresMountsFor="),
                       ("[Unit]\nConditionPathExists=/etc\n", "ConditionPathExists=")):
         write(own, text)
@@ -108,9 +109,10 @@ def test_restrictions(c: checks.Checks, w: World) -> None:
         c.check(f"{key} prevents the handover", code == 1 and key in err and "chronos-worker.service" in err, err)
         write(worker, text)
         code, out, err = w.cron("enable", "--dry-run")
-        c.check("unless the worker has it too", code == 0, (out, err))
+        c.check("unless the worker has it too, which keeps it", code == 0 and key not in out, (out, err))
     worker.unlink()
-    write(own, "[Service]\nProtectHome=yes\nProtectHome=no\nIPAddressDeny=any\nIPAddressDeny=\n")
+    write(own, "[Service]\nProtectHome=yes\nProtectHome=no\nIPAddressDeny=any\nIPAddressDeny=\n"
+               "ProtectProc=default\n")
     code, out, err = w.cron("enable", "--yes")
     c.check("a restriction that is turned off does not", code == 0, (out, err))
     write(own, "[Service]\nProtectHome=yes\n")

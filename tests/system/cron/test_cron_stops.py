@@ -150,12 +150,10 @@ def test_export(c: checks.Checks, machine: Machine) -> None:
     w = mirrored_host(machine)
     w.command("schedule pause plain")
     w.command("cluster pause")
-    rejects(c, w, "the cluster's pause would hide that of a schedule", "schedule export --crontab", "pause --all")
-    w.command("schedule pause --all")
-    w.command("cluster resume")
     exported = w.command("schedule export --crontab --user-column plain slow")
     lines = [line for line in exported.splitlines() if "/var/spool/" in line]
-    c.equal("after the remedy, only that schedule is a comment", [x[0] == "#" for x in lines], [True, False])
+    c.equal("during the cluster's pause, only that schedule is a comment", [x[0] == "#" for x in lines], [True, False])
+    w.command("cluster resume")
 
 
 def test_removal_and_image(c: checks.Checks, machine: Machine) -> None:
