@@ -229,6 +229,10 @@ static void receive(struct world *w, struct sim_receiver *r, const struct env_me
         x.message.subject = JM_ROLLUP_SUBJECT(x.message.subject, more);
     else
         x.replaced = list ? 0 : more;
+    if (find(own, "the details are sent only to the notifiers that the rule names"))
+        x.message.text = JM_TEXT_WITHHELD;
+    else if (find(own, "\"command\": ") || find(own, "\"output\": "))
+        x.message.text = JM_TEXT_SENT;
     record(w, r, x);
     if (find(own, "\"same_cause\": true"))
         check_cause(w, own, slice_of(list, m->body.len - own.len), &x.message);
@@ -382,6 +386,7 @@ static bool match(const struct jm_notifier *expected, const struct jm_message *x
         const struct jm_message *y = &expected->due[i];
 
         if (y->index == x->index && y->event == x->event && y->subject == x->subject &&
+            (y->text == x->text || y->text == JM_TEXT_UNKNOWN || x->text == JM_TEXT_UNKNOWN) &&
             !matched[i]) {
             matched[i] = true;
             return true;
@@ -475,7 +480,7 @@ static void check_receiver(struct world *w, unsigned to, const struct jm_notifie
 
         if (!match(expected, m, matched) &&
             !u64map_get(&expected->permitted, jm_message_key(m->index, m->event, m->subject)))
-            fail_message(w, to, m, "was sent although no rule asks for it");
+            fail_message(w, to, m, "was sent although no rule asks for it in this form");
         checker_stall_message(w->checker.schedules, to, m);
     }
     for (const struct sim_received *x = r->messages; x < r->messages + r->count; x++) {

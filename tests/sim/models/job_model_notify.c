@@ -75,13 +75,14 @@ static struct jm_rule inherit(struct jm_rule own, struct jm_rule wider) {
                                 own.queue_alarms ? own.queue_alarms : wider.queue_alarms};
 }
 
-/* Returns the rule of a queue, with the fields that it inherits from its pattern. */
+/* Returns the rule of a queue, with the fields that it inherits from its patterns. */
 static struct jm_rule rule_of_queue(const struct job_model *m, uint64_t queue_hash) {
     const struct jm_queue *q = jm_find_queue(m, queue_hash);
     const bool is_default = m->notify_default.exists && queue_hash == jm_text_hash("default");
+    const struct jm_rule longest = is_default ? m->notify_default : m->notify_any;
 
     return inherit(q ? q->notify : (struct jm_rule){0},
-                   is_default ? m->notify_default : m->notify_any);
+                   m->level >= 10 ? inherit(longest, m->notify_any) : longest);
 }
 
 struct jm_rule jm_rule_for(const struct job_model *m, struct jm_rule own, uint64_t queue_hash) {
@@ -111,6 +112,20 @@ static unsigned recipients(const struct job_model *m, const struct jm_rule *rule
     return rule->to & active ? rule->to & active : general;
 }
 
+/* A notifier gets the text of a job if @rule names it. If @rule names nobody, so does a notifier
+ * that no queue has for itself. */
+static enum jm_text text_for(const struct job_model *m, const struct jm_rule *rule, int event,
+                             unsigned notifier) {
+    const unsigned named = rule->to | (event == FSM_NOTICE_OUTPUT ? rule->output_to : 0);
+    unsigned assigned = m->notify_default.to | m->notify_default.output_to;
+
+    for (const struct jm_queue *q = m->queues; q; q = q->next)
+        assigned |= q->notify.to | q->notify.output_to;
+    if (m->level < 10 || named & 1U << notifier || (rule->to == 0 && !(assigned & 1U << notifier)))
+        return JM_TEXT_SENT;
+    return JM_TEXT_WITHHELD;
+}
+
 /* ---- messages -------------------------------------------------------------------------------- */
 
 uint64_t jm_message_key(uint64_t index, int event, uint64_t subject) {
@@ -119,13 +134,18 @@ uint64_t jm_message_key(uint64_t index, int event, uint64_t subject) {
     return job_model_hash(parts, sizeof(parts));
 }
 
-static void expect(struct job_model *m, struct jm_notifier *n, int event, uint64_t subject,
-                   bool state_change) {
+/* @rule decides whether the message has the text of its job. It is NULL if that is not known. */
+static void expect(struct job_model *m, struct jm_notifier *n, const struct jm_rule *rule,
+                   int event, uint64_t subject, bool state_change) {
     n->due = jm_room(m, n->due, n->due_count, &n->due_cap, sizeof(*n->due));
     if (m->no_memory)
         return;
     n->due[n->due_count++] = (struct jm_message){
-        .index = m->index, .event = event, .subject = subject, .state_change = state_change};
+        .index = m->index,
+        .event = event,
+        .subject = subject,
+        .state_change = state_change,
+        .text = rule ? text_for(m, rule, event, (unsigned) (n - m->notifiers)) : JM_TEXT_UNKNOWN};
     n->queued++;
     if (m->level < FSM_NOTICE_GROUPS_LEVEL)
         n->excused_index = m->index;
@@ -139,7 +159,7 @@ static void notify(struct job_model *m, const struct jm_rule *rule, unsigned eve
     for (unsigned i = 0; i < JM_NOTIFIERS && wanted != 0; i++) {
         if (!(to & 1U << i))
             continue;
-        expect(m, &m->notifiers[i], __builtin_ctz(wanted), subject,
+        expect(m, &m->notifiers[i], rule, __builtin_ctz(wanted), subject,
                state_changes >> __builtin_ctz(wanted) & 1);
         m->stats[SIM_STAT_NOTICES_BY_NAME] += rule->to >> i & 1;
     }
@@ -160,8 +180,8 @@ void jm_notify_audience(struct job_model *m, const struct jm_audience *a, const 
             if (!(recipients(m, &a->rules[k]) & 1U << i) || sent[i] & event)
                 continue;
             sent[i] |= event;
-            expect(m, &m->notifiers[i], __builtin_ctz(event), subject,
-                   !a->single_run && event & (JM_EVENT(BROKEN) | JM_EVENT(FIXED)));
+            expect(m, &m->notifiers[i], a->count == 1 ? a->rules : NULL, __builtin_ctz(event),
+                   subject, !a->single_run && event & (JM_EVENT(BROKEN) | JM_EVENT(FIXED)));
             m->stats[SIM_STAT_NOTICES_BY_NAME] += a->rules[k].to >> i & 1;
             m->stats[SIM_STAT_NOTICES_BY_LATER_QUEUE] += k > 0;
         }
@@ -235,7 +255,8 @@ static void send_rollup(struct job_model *m, struct jm_rollup *d) {
 
     for (unsigned i = 0; i < JM_NOTIFIERS; i++)
         if (to & 1U << i)
-            expect(m, &m->notifiers[i], d->event, JM_ROLLUP_SUBJECT(d->first_seq, d->count - 1),
+            expect(m, &m->notifiers[i], &rule, d->event,
+                   JM_ROLLUP_SUBJECT(d->first_seq, d->count - 1),
                    /* state_change= */ false);
     m->stats[SIM_STAT_NOTICES_ROLLED_UP] += d->count;
     d->count = d->last_index = 0;
@@ -294,7 +315,7 @@ void jm_notify_output(struct job_model *m, const struct jm_job *j) {
     for (unsigned i = 0; i < JM_NOTIFIERS; i++) {
         if (!(to & 1U << i))
             continue;
-        expect(m, &m->notifiers[i], FSM_NOTICE_OUTPUT, subject, /* state_change= */ false);
+        expect(m, &m->notifiers[i], &rule, FSM_NOTICE_OUTPUT, subject, /* state_change= */ false);
         m->stats[SIM_STAT_NOTICES_OUTPUT]++;
     }
 }
@@ -358,8 +379,9 @@ int jm_set_alarm(struct job_model *m, const Chronos__Internal__V1__SetAlarmsItem
     m->stats[x->raised ? SIM_STAT_NOTICES_ALARM_RAISED : SIM_STAT_NOTICES_ALARM_CLEARED]++;
     for (unsigned i = 0; i < JM_NOTIFIERS; i++)
         if (to & 1U << i)
-            expect(m, &m->notifiers[i], x->raised ? FSM_NOTICE_ALARM : FSM_NOTICE_ALARM_CLEARED,
-                   key, /* state_change= */ true);
+            expect(m, &m->notifiers[i], NULL,
+                   x->raised ? FSM_NOTICE_ALARM : FSM_NOTICE_ALARM_CLEARED, key,
+                   /* state_change= */ true);
     return FSM_OK;
 }
 
@@ -433,7 +455,7 @@ int jm_set_notifier(struct job_model *m, const Chronos__Internal__V1__SetNotifie
         n->created_index = 0;
     } else {
         n->off = false;
-        expect(m, n, FSM_NOTICE_TEST, 0, /* state_change= */ false);
+        expect(m, n, NULL, FSM_NOTICE_TEST, 0, /* state_change= */ false);
     }
     return FSM_OK;
 }

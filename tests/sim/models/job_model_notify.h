@@ -36,11 +36,15 @@ struct jm_audience {
     size_t count;
 };
 
+/* Whether a message has the command, the error and the output of its job. */
+enum jm_text { JM_TEXT_UNKNOWN, JM_TEXT_SENT, JM_TEXT_WITHHELD };
+
 struct jm_message {
     uint64_t index; /* of the entry that caused it */
     int event;
     uint64_t subject;  /* the number of a job, or the hash of a schedule's name or of an alarm */
     bool state_change; /* it must not be lost */
+    enum jm_text text;
 };
 
 /* The events of one task in one queue that have not been reported yet. */

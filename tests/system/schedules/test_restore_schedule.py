@@ -145,7 +145,7 @@ def test_open_run(c: checks.Checks, w: World) -> None:
 
 def test_rule_of_open_run(c: checks.Checks, w: World) -> None:
     receiver, gate = Receiver(), w.dir / "failing"
-    w.cli("notify", "create", "team", "--webhook", receiver.url, "--only-named")
+    w.cli("notify", "create", "team", "--webhook", receiver.url)
     w.cli("notify", "rule", "--queue", "default", "--to", "team")
     w.create("muted", "shop:a.yaml", notify={"to": ["none"]},
              job={"shell": f"until test -e {gate}; do sleep 0.05; done; false"})

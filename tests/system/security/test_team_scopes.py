@@ -350,18 +350,23 @@ def test_same_names(c: checks.Checks, w: Billing) -> None:
     def version() -> str:
         return next(s["version"] for s in w.read("secret", "list")["secrets"] if s["name"] == "api-key")
 
+    for first, second in ("*", "billing.*"), ("billing.*", "*"):
+        w.must("secret", "set", "shared", "-q", first, stdin="first")
+        w.rejects(c, f"already exists for the queues {first};", "secret", "set", "shared", "-q", second, stdin="other")
+        w.must("secret", "delete", "shared")
     w.must("secret", "set", "api-key", "-q", "billing.*", stdin="of-billing", token=w.operator)
     before = version()
-    for options in ("-q", "shop.*"), (), ("-q", "*"):
-        w.rejects(c, "already exists for the queues billing.*", "secret", "set", "api-key", *options, stdin="other")
+    for token in w.admin, w.operator:
+        w.rejects(c, f"choose another name, or pass --version {before} ", "secret", "set", "api-key",
+                  "-q", "billing.eu", stdin="other", token=token)
     code, _, err = w.attempt("secret", "set", "api-key", "-q", "shop.*", stdin="other", token=w.shop)
     c.check("the other team learns only that the name is taken",
             code == 1 and "choose another name" in err and "billing" not in err, err)
     c.equal("the secret is unchanged", version(), before)
     w.must("secret", "set", "api-key", stdin="rotated by the team", token=w.operator)
     w.must("secret", "set", "api-key", "-q", "billing.*", stdin="rotated by an admin")
-    w.must("secret", "set", "api-key", stdin="rotated again")
-    w.rejects(c, "already exists", "secret", "set", "api-key", "-q", "shop.*", stdin="other")
+    w.must("secret", "set", "api-key", "-q", "a", "-q", "b", "--version", str(version()), stdin="moved")
+    w.must("secret", "set", "api-key", "-q", "b", "-q", "a", stdin="rotated with the queues in another order")
     w.must("secret", "set", "api-key", "-q", "shop.*", "--keep-value")
     w.must("secret", "delete", "api-key", token=w.shop)
 
@@ -389,31 +394,20 @@ def test_same_names(c: checks.Checks, w: Billing) -> None:
 
 
 def test_notifier_of_a_team(c: checks.Checks, w: Billing) -> None:
-    mixed = "the notifier cards of the queues billing.cards* would also receive"
-    cards, pager = (("notify", "create", name, "--webhook", f"{w.receiver.url}/{name}") for name in ("cards", "pager"))
-    rule = ("notify", "rule", "--queue", "billing.cards*")
-    w.must(*cards)
-    for option in "--to", "--output-to":
-        w.rejects(c, mixed, *rule, option, "cards")
-    w.rejects(c, "this notifier and cards would both receive the jobs of all teams", *pager)
-    w.must(*pager, "--only-named")
-    w.must("notify", "rule", "--to", "pager")
-    w.must(*rule, "--to", "cards")
-    w.rejects(c, mixed, "notify", "rule", "--to", "inherit")
-    foreign, own = (w.must("job", "submit", "-q", queue, "--require", "absent", "--queue-timeout", "1ms", "--", "true")
-                    for queue in ("shop.cards", "billing.cards"))
-    w.notice("pager", "job.broken", foreign)
-    w.notice("cards", "job.broken", own)
-    c.equal("the team's notifier receives no job of another queue",
-            [r.body for r in w.receiver.of("/cards") if json.loads(r.body)["data"].get("job_id") == foreign], [])
+    def commands(queue: str) -> list[bool]:
+        """Fails a job, and returns whether the notifiers cards and pager receive its command."""
+        job = w.must("job", "submit", "-q", queue, "--require", "absent", "--queue-timeout", "1ms", "--", "true")
+        return ["command" in w.notice(name, "job.broken", job) for name in ("cards", "pager")]
 
-    w.must("notify", "create", "last", "--webhook", f"{w.receiver.url}/last", "--only-named")
-    w.must("notify", "rule", "--to", "last")
-    for name in "pager", "cards":
-        w.must("notify", "delete", name)
-    w.must("notify", "rule", "--to", "inherit")
-    w.rejects(c, mixed, *cards)
-    w.must(*cards, "--only-named")
+    for name in "cards", "pager":
+        w.must("notify", "create", name, "--webhook", f"{w.receiver.url}/{name}")
+    c.equal("notifiers that no rule names receive the details", commands("shop.cards"), [True, True])
+    w.must("queue", "set", "billing.cards", "--notify-to", "cards", token=w.operator)
+    c.equal("a team's notifier receives none of another queue", commands("shop.cards"), [False, True])
+    w.must("notify", "rule", "--queue", "billing.cards.*", "--to", "cards", "--to", "pager")
+    w.must("notify", "rule", "--queue", "billing.cards.eu.*", "--remind", "1d")
+    c.equal("the same holds for the notifier of a pattern", commands("shop.cards"), [False, False])
+    c.equal("a longer pattern inherits the recipients", commands("billing.cards.eu.gold"), [True, True])
 
 
 def test_drained_worker(c: checks.Checks, w: Billing) -> None:

@@ -49,9 +49,7 @@ static bool rule_for_queue(const struct fsm *f, struct slice queue, bool raised,
                            struct notify_rule *rule) {
     struct notify_rule next;
 
-    if (notify_rule_read(queue_rules_find(f, queue), &next))
-        notify_rule_inherit(rule, &next);
-    if (rule->to_count == 0)
+    if (!queue_rules_inherit(f, queue, rule) || rule->to_count == 0)
         return false;
     if (notify_rule_read(fsm_notify_rule(f), &next))
         notify_rule_inherit(rule, &next);

@@ -567,19 +567,27 @@ static bool gets_details(const struct fsm *f, const struct notify_rule *owner,
     return !owner || (!notify_rule_names(owner, "none") && notify_rule_selects(f, owner, n));
 }
 
-/* Returns false if @n only replaces the deleted or disabled notifiers that the @rules name. It may
- * then belong to another team. */
-static bool gets_text(const struct fsm *f, const struct notify_rule *const *rules, size_t count,
-                      int32_t event, const struct fsm_notifier *n) {
+/* Returns 1 if @n gets the text of the job, 0 if not, or a negative error. Unless one of the @rules
+ * names it, it may belong to another team: if it only replaces deleted or disabled notifiers, or if
+ * it is assigned to other queues. */
+static int gets_text(struct fsm *f, const struct notify_rule *const *rules, size_t count,
+                     int32_t event, struct fsm_notifier *n) {
+    bool is_default = false;
+    int r;
+
     for (size_t i = 0; i < count; i++) {
-        if (notify_rule_names(rules[i], n->name) || (rules[i]->to_count == 0 && !n->only_named))
-            return true;
+        if (notify_rule_names(rules[i], n->name))
+            return 1;
         for (size_t k = 0; event == (int32_t) FSM_NOTICE_OUTPUT && k < rules[i]->output_to_count;
              k++)
             if (slice_is(rules[i]->output_to[k], n->name))
-                return true;
+                return 1;
+        is_default = is_default || (rules[i]->to_count == 0 && !n->only_named);
     }
-    return f->feature_level < NOTICES_FALLBACK_LEVEL;
+    if (!is_default)
+        return f->feature_level < NOTICES_FALLBACK_LEVEL;
+    r = f->feature_level >= NOTICES_ASSIGNED_LEVEL ? notifiers_is_assigned(f, n) : 0;
+    return r < 0 ? r : r == 0;
 }
 
 int notices_queue_by_rules(struct fsm *f, struct apply *a, const struct notify_rule *const *rules,
@@ -597,11 +605,10 @@ int notices_queue_by_rules(struct fsm *f, struct apply *a, const struct notify_r
         if (!is_recipient(f, rules, count, x->event, n))
             continue;
         any = true;
-        if (gets_details(f, owner, n))
-            r = add_to(f, a, n,
-                       gets_text(f, owner ? &owner : rules, owner ? 1 : count, x->event, n));
-        else
+        if (!gets_details(f, owner, n))
             any_other = true;
+        else if ((r = gets_text(f, owner ? &owner : rules, owner ? 1 : count, x->event, n)) >= 0)
+            r = add_to(f, a, n, /* with_text= */ r > 0);
     }
     if (r == 0 && any_other)
         r = encode(f, a, without_job(x));

@@ -55,10 +55,7 @@ int notices_rule(struct fsm *f, struct apply *a, struct slice queue, struct slic
     if (r < 0)
         return r;
     notify_rule_inherit(ret, &next);
-    if (!notify_rule_read(queue_rules_find(f, queue), &next))
-        return ERR_CORRUPT;
-    notify_rule_inherit(ret, &next);
-    if (!notify_rule_read(fsm_notify_rule(f), &next))
+    if (!queue_rules_inherit(f, queue, ret) || !notify_rule_read(fsm_notify_rule(f), &next))
         return ERR_CORRUPT;
     notify_rule_inherit(ret, &next);
     notify_rule_finish(f, ret);
@@ -67,13 +64,15 @@ int notices_rule(struct fsm *f, struct apply *a, struct slice queue, struct slic
 
 bool fsm_failures_lack_recipient(const struct fsm *f, struct slice of_schedule,
                                  struct slice of_queue, const char *queue) {
-    const struct slice levels[] = {of_schedule, of_queue, queue_rules_find(f, slice_of_text(queue)),
-                                   fsm_notify_rule(f)};
     struct notify_rule rule = {0}, next;
 
-    for (size_t i = 0; i < ARRAY_LEN(levels); i++)
-        if (notify_rule_read(levels[i], &next))
-            notify_rule_inherit(&rule, &next);
+    if (notify_rule_read(of_schedule, &next))
+        notify_rule_inherit(&rule, &next);
+    if (notify_rule_read(of_queue, &next))
+        notify_rule_inherit(&rule, &next);
+    if (queue_rules_inherit(f, slice_of_text(queue), &rule) &&
+        notify_rule_read(fsm_notify_rule(f), &next))
+        notify_rule_inherit(&rule, &next);
     notify_rule_finish(f, &rule);
     for (const struct fsm_notifier *n = f->notify.first; n; n = n->following)
         if (notify_rule_selects(f, &rule, n))

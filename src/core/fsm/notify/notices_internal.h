@@ -5,6 +5,8 @@
 #include "core/fsm/notify/notify_shared.h"
 
 #define NOTICES_FALLBACK_LEVEL 10 /* a notifier that replaces a named one gets no output */
+#define NOTICES_ASSIGNED_LEVEL 10 /* the notifier of some queues gets no output of the others */
+#define NOTICES_PATTERNS_LEVEL 10 /* a queue inherits from every pattern that it matches */
 #define NOTICES_MASKING_LEVEL 10  /* the leader stores the masked text before it sends a notice */
 #define NOTICES_TURNS_LEVEL 10    /* the notices of a team pass the backlog of a larger one */
 #define NOTIFIERS_KEY 'o'         /* first byte of a notifier record's key */
@@ -70,9 +72,15 @@ int notifiers_create(struct fsm *f, struct record_notifier *rec) _must_check_;
 int notifiers_delete(struct fsm *f, struct apply *a, struct fsm_notifier *n) _must_check_;
 int notifiers_set_rule(struct fsm *f, const char *key, struct buf *copy,
                        struct slice rule) _must_check_;
-/* Returns the rule of the longest pattern that matches @queue, or an empty slice. Of two equally
- * long patterns, the one that sorts last applies. */
-struct slice queue_rules_find(const struct fsm *f, struct slice queue);
+/* Returns 1 if @n is assigned to some queues, 0 if not, or a negative error. It is assigned if the
+ * rule of a queue, or of a pattern other than "*", names it. Only the first call after a change of
+ * such a rule reads the rules. */
+int notifiers_is_assigned(struct fsm *f, struct fsm_notifier *n) _must_check_;
+/* Fills in the unset fields of @rule from the patterns that match @queue, starting with the
+ * longest. Of two equally long patterns, the one that sorts last comes first. Below
+ * NOTICES_PATTERNS_LEVEL, only the first applies. Returns false if a stored rule is invalid. */
+bool queue_rules_inherit(const struct fsm *f, struct slice queue,
+                         struct notify_rule *rule) _must_check_;
 /* Replaces the rule of @pattern with the valid @rule, or deletes it if @rule is empty. */
 int queue_rules_set(struct fsm *f, struct slice pattern, struct slice rule,
                     struct fsm_result *res) _must_check_;

@@ -7,6 +7,19 @@
 #include <errno.h>
 #include <stdlib.h>
 
+/* The allocation of a notifier, which its name follows. */
+struct notifier {
+    struct fsm_notifier view;
+    /* The cached result of notifiers_is_assigned(). It is derived from the rules, and not stored.
+     */
+    enum { ASSIGNMENT_UNKNOWN, ASSIGNMENT_NONE, ASSIGNMENT_SOME } assignment;
+};
+
+static struct notifier *whole(struct fsm_notifier *n) {
+    static_assert(offsetof(struct notifier, view) == 0, "both have the same address");
+    return (struct notifier *) n;
+}
+
 /* ---- views ----------------------------------------------------------------------------------- */
 
 const struct fsm_notifier *fsm_notifier_first(const struct fsm *f) {
@@ -93,8 +106,9 @@ static void view(struct fsm_notifier *n, const struct record_notifier *rec) {
 
 /* Adds the notifier to the list in memory. Returns 0 or -ENOMEM. */
 static int remember(struct fsm *f, const struct record_notifier *rec) {
-    struct fsm_notifier *n = calloc(1, sizeof(*n) + rec->name.len + 1), **at = &f->notify.first;
-    char *name = n ? (char *) (n + 1) : NULL;
+    struct notifier *all = calloc(1, sizeof(*all) + rec->name.len + 1);
+    struct fsm_notifier *n = all ? &all->view : NULL, **at = &f->notify.first;
+    char *name = all ? (char *) (all + 1) : NULL;
 
     if (!n)
         return -ENOMEM;
@@ -117,7 +131,7 @@ static void forget(struct fsm *f, struct fsm_notifier *n) {
         at = &(*at)->following;
     *at = n->following;
     f->notify.count--;
-    free(n);
+    free(whole(n));
 }
 
 void notifiers_free_all(struct fsm *f) {
@@ -128,6 +142,58 @@ void notifiers_free_all(struct fsm *f) {
     buf_done(&f->notify.notice);
     buf_done(&f->notify.holders);
     memset(f->notify.rollups, 0, sizeof(f->notify.rollups));
+}
+
+/* ---- assignments ----------------------------------------------------------------------------- */
+
+void notifiers_forget_assignments(struct fsm *f) {
+    for (struct fsm_notifier *n = f->notify.first; n; n = n->following)
+        whole(n)->assignment = ASSIGNMENT_UNKNOWN;
+}
+
+/* Marks the notifiers that the encoded @rule names. */
+static void assign(struct fsm *f, struct slice rule) {
+    struct wire_field x;
+
+    for (struct wire_reader r = wire_reader_of(rule); wire_next(&r, &x) == 0;) {
+        const bool is_name =
+            x.number == FIELD_NOTIFY_RULE_TO || x.number == FIELD_NOTIFY_RULE_OUTPUT_TO;
+        struct fsm_notifier *n = is_name ? notifiers_find(f, x.bytes) : NULL;
+
+        if (n)
+            whole(n)->assignment = ASSIGNMENT_SOME;
+    }
+}
+
+static int find_assignments(struct fsm *f) {
+    struct wire_field x;
+
+    for (struct wire_reader r = wire_reader_of(fsm_notify_queue_rules(f)); wire_next(&r, &x) == 0;)
+        if (!slice_is(wire_find(x.bytes, FIELD_QUEUE_NOTIFY_RULE_QUEUE), "*"))
+            assign(f, wire_find(x.bytes, FIELD_QUEUE_NOTIFY_RULE_RULE));
+    for (const struct fsm_queue *q = NULL; (q = fsm_queue_next_kept(f, q));) {
+        uint8_t key[RECORD_KEY_BYTES_MAX];
+        struct record_queue rec;
+        int r;
+
+        if (!q->limits.notifies)
+            continue;
+        r = store_read_existing(f, record_name_key('q', slice_of_text(q->name), key),
+                                &record_shape_queue, &rec);
+        if (r < 0)
+            return r;
+        assign(f, rec.notify);
+    }
+    for (struct fsm_notifier *n = f->notify.first; n; n = n->following)
+        if (whole(n)->assignment == ASSIGNMENT_UNKNOWN)
+            whole(n)->assignment = ASSIGNMENT_NONE;
+    return 0;
+}
+
+int notifiers_is_assigned(struct fsm *f, struct fsm_notifier *n) {
+    const int r = whole(n)->assignment == ASSIGNMENT_UNKNOWN ? find_assignments(f) : 0;
+
+    return r < 0 ? r : whole(n)->assignment == ASSIGNMENT_SOME;
 }
 
 /* ---- records --------------------------------------------------------------------------------- */

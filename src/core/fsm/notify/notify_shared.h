@@ -24,6 +24,8 @@ struct notify_rule {
 int notifiers_use_key(struct fsm *f, uint64_t id) _must_check_;
 /* Returns the notifier @name, or NULL. */
 struct fsm_notifier *notifiers_find(const struct fsm *f, struct slice name);
+/* Must be called when the rule of a queue or of a pattern changes. */
+void notifiers_forget_assignments(struct fsm *f);
 /* Returns the encoded rule of exactly this queue @pattern, or an empty slice (queue_rules.c). */
 struct slice queue_rules_get(const struct fsm *f, struct slice pattern);
 /* Applies a Reseal item that names a notifier (apply_set_notifier.c). */

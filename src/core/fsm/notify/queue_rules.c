@@ -26,21 +26,38 @@ struct slice queue_rules_get(const struct fsm *f, struct slice pattern) {
     return (struct slice){0};
 }
 
-struct slice queue_rules_find(const struct fsm *f, struct slice queue) {
-    struct slice best = {0}, rule = {0};
+static bool precedes(struct slice a, struct slice b) {
+    return a.len != b.len ? a.len > b.len : memcmp(a.data, b.data, a.len) > 0;
+}
+
+bool queue_rules_inherit(const struct fsm *f, struct slice queue, struct notify_rule *rule) {
+    struct {
+        struct slice pattern, rule;
+    } matches[RULES_MAX];
     struct wire_field entry;
+    struct notify_rule next;
+    size_t count = 0;
 
     for (struct wire_reader r = wire_reader_of(fsm_notify_queue_rules(f));
-         wire_next(&r, &entry) == 0;) {
+         queue.len > 0 && wire_next(&r, &entry) == 0;) {
         const struct slice p = pattern_of(&entry);
+        size_t at;
 
-        if (queue.len == 0 || p.len == 0 || p.len < best.len || !patterns_cover(p, ' ', queue) ||
-            (p.len == best.len && memcmp(p.data, best.data, p.len) < 0))
+        if (p.len == 0 || !patterns_cover(p, ' ', queue))
             continue;
-        best = p;
-        rule = wire_find(entry.bytes, FIELD_QUEUE_NOTIFY_RULE_RULE);
+        if (count == RULES_MAX)
+            return false;
+        for (at = count++; at > 0 && precedes(p, matches[at - 1].pattern); at--)
+            matches[at] = matches[at - 1];
+        matches[at].pattern = p;
+        matches[at].rule = wire_find(entry.bytes, FIELD_QUEUE_NOTIFY_RULE_RULE);
     }
-    return rule;
+    for (size_t i = 0; i < count && (i == 0 || f->feature_level >= NOTICES_PATTERNS_LEVEL); i++) {
+        if (!notify_rule_read(matches[i].rule, &next))
+            return false;
+        notify_rule_inherit(rule, &next);
+    }
+    return true;
 }
 
 int queue_rules_set(struct fsm *f, struct slice pattern, struct slice rule,
@@ -67,6 +84,7 @@ int queue_rules_set(struct fsm *f, struct slice pattern, struct slice rule,
         at = wire_put_bytes(at, FIELD_LIST_NOTIFIERS_RESPONSE_QUEUE_RULES,
                             slice_of(own, (size_t) (end - own)));
     }
+    notifiers_forget_assignments(f);
     return notifiers_set_rule(f, QUEUE_RULES_KEY, &f->notify.queue_rules,
                               slice_of(all, (size_t) (at - all)));
 }

@@ -5,6 +5,7 @@
  * breaker closes its circuits. */
 #include "core/fsm/jobs/jobs_shared.h"
 #include "core/fsm/longer_pause.h"
+#include "core/fsm/notify/notify_shared.h"
 #include "core/fsm/queues/queues_internal.h"
 #include "core/fsm/store.h"
 #include "core/fsm/versions/versions_shared.h"
@@ -94,6 +95,8 @@ static int change(struct fsm *f, struct apply *a, struct fsm_queue *q,
     if (to.rate_starts != q->limits.rate_starts || to.rate_period_ms != q->limits.rate_period_ms)
         queue_rate_change(q, &to, a->now_ms - f->clock_steps_ms);
     q->limits = to;
+    if (is_edit)
+        notifiers_forget_assignments(f);
     if (to.key_rate_period_ms != key_period_ms)
         key_rates_change_period(f, q);
     count_ended(f, a, q);

@@ -94,26 +94,3 @@ int notifier_uses_find(struct fsm *f, const struct fsm_notifier *n, struct errte
     }
     return r;
 }
-
-bool notifier_uses_assigns(struct slice pattern, struct slice rule, const char *name) {
-    struct wire_field x;
-
-    for (struct wire_reader r = wire_reader_of(rule); wire_next(&r, &x) == 0;)
-        if ((x.number == FIELD_NOTIFY_RULE_TO || x.number == FIELD_NOTIFY_RULE_OUTPUT_TO) &&
-            slice_is(x.bytes, name))
-            return !slice_is(pattern, "*");
-    return false;
-}
-
-struct slice notifier_uses_pattern(const struct fsm *f, const char *name) {
-    struct wire_field x;
-
-    for (struct wire_reader r = wire_reader_of(fsm_notify_queue_rules(f));
-         wire_next(&r, &x) == 0;) {
-        const struct slice pattern = wire_find(x.bytes, FIELD_QUEUE_NOTIFY_RULE_QUEUE);
-
-        if (notifier_uses_assigns(pattern, wire_find(x.bytes, FIELD_QUEUE_NOTIFY_RULE_RULE), name))
-            return pattern;
-    }
-    return (struct slice){0};
-}

@@ -11,10 +11,3 @@ struct fsm_notifier;
  * error. */
 int notifier_uses_find(struct fsm *f, const struct fsm_notifier *n,
                        struct errtext *ret_rule) _must_check_;
-
-/* Returns the first queue pattern other than "*" whose rule names the notifier @name, or an empty
- * slice. It is borrowed until the next apply. */
-struct slice notifier_uses_pattern(const struct fsm *f, const char *name);
-/* Returns true if the encoded NotifyRule @rule of @pattern assigns the notifier @name to only some
- * queues. */
-bool notifier_uses_assigns(struct slice pattern, struct slice rule, const char *name);

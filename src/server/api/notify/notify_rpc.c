@@ -18,7 +18,6 @@
 #include "base/url.h"
 #include "net/outbound/sender_guard.h"
 #include "platform/crypto/sender_sign.h"
-#include "core/fsm/access/logins.h"
 #include "core/fsm/versions/versions.h"
 
 #include "chronos/v1/notify_service.pb-c.h"
@@ -139,22 +138,6 @@ static int check_new(struct api_call *call, const Chronos__V1__CreateNotifierReq
     return 1;
 }
 
-/* Returns true if authentication is on and the cluster's @rule names no recipient. A notifier
- * without only_named then receives the notifications of all teams that have no rule. */
-static bool mixes_teams(const struct api_call *call, struct slice rule) {
-    return access_token(call) && wire_find(rule, FIELD_NOTIFY_RULE_TO).len == 0;
-}
-
-/* Fails or restarts @call, because the notifier @name of @pattern would serve other queues too. */
-static void reject_mixing(struct api_call *call, const char *name, struct slice pattern) {
-    if (!api_look_again(call))
-        api_fail(call, RPC_FAILED_PRECONDITION,
-                 "the notifier %s of the queues %.*s would also receive the jobs and alarms of "
-                 "other queues, because the cluster's rule would name no recipient; name one with "
-                 "\"chronos notify rule --to NOTIFIER\", or create %s with --only-named",
-                 name, (int) pattern.len, (const char *) pattern.data, name);
-}
-
 /* Seals and encodes @rec into the scratch arena. Returns false if the call has failed. */
 static bool pack(struct api_call *call, const char *name,
                  Chronos__Internal__V1__NotifierRecord *rec, ProtobufCBinaryData *ret) {
@@ -237,59 +220,10 @@ static void create(struct api_call *call, void *request) {
         propose(call, &body, (struct api_condition){}, on_created);
 }
 
-/* Returns true if @t is an operator with a scope that is unrelated to *@first. If that is NULL, it
- * receives the scope. */
-static bool is_second_team(const struct fsm_token *t, const char **first) {
-    if (t->role != FSM_ROLE_OPERATOR || t->revoked_ms != 0 || !t->queues[0])
-        return false;
-    *first = *first ? *first : t->queues;
-    return !patterns_within(t->queues, *first) && !patterns_within(*first, t->queues);
-}
-
-/* Returns true if two teams manage their own queues. The token of an application is no team. */
-static bool has_teams(const struct fsm *f) {
-    const struct fsm_login_rule *rules[FSM_LOGIN_RULES_MAX];
-    const char *first = NULL;
-
-    for (const struct fsm_token *t = fsm_token_first(f); t; t = t->next)
-        if (is_second_team(t, &first))
-            return true;
-    for (size_t i = fsm_login_rules(f, rules); i > 0; i--)
-        if (is_second_team(rules[i - 1]->grant, &first))
-            return true;
-    return false;
-}
-
-/* Returns true unless the notifier of @req may belong to one team, but would receive the
- * notifications of all. Otherwise fails or restarts the call. */
-static bool may_create(struct api_call *call, const Chronos__V1__CreateNotifierRequest *req) {
-    const struct fsm *f = replica_fsm(call->api->replica);
-    const struct slice pattern = notifier_uses_pattern(f, req->name);
-    const struct fsm_notifier *other = fsm_notifier_first(f);
-
-    if (req->only_named || fsm_notifier_find(f, req->name) ||
-        !mixes_teams(call, fsm_notify_rule(f)))
-        return true;
-    while (other && other->only_named)
-        other = other->following;
-    if (pattern.len > 0)
-        reject_mixing(call, req->name, pattern);
-    else if (!other || !has_teams(f))
-        return true;
-    else if (!api_look_again(call))
-        api_fail(call, RPC_FAILED_PRECONDITION,
-                 "this notifier and %s would both receive the jobs of all teams, because the "
-                 "cluster's rule names no recipient; name one with \"chronos notify rule --to "
-                 "NOTIFIER\", or create the notifier with --only-named",
-                 other->name);
-    return false;
-}
-
 void handle_create_notifier(struct api_call *call, void *request) {
     const Chronos__V1__CreateNotifierRequest *req = request;
 
-    if (check_new(call, req) != 0 || (req->idempotent && api_look_again(call)) ||
-        !may_create(call, req))
+    if (check_new(call, req) != 0 || (req->idempotent && api_look_again(call)))
         return;
     if (req->format == FORMAT(EMAIL))
         create(call, request);
@@ -392,34 +326,12 @@ static void on_ruled(struct api_call *call, const struct replica_proposed *res) 
     api_answer(call, &resp.base);
 }
 
-/* Returns true if the new @rule of @pattern, or of the cluster if that is empty, lets no notifier
- * of a pattern receive the notifications of other queues. Otherwise fails or restarts the call. */
-static bool separates_teams(struct api_call *call, struct slice pattern, struct slice rule) {
-    const struct fsm *f = replica_fsm(call->api->replica);
-
-    if (!mixes_teams(call, pattern.len > 0 ? fsm_notify_rule(f) : rule))
-        return true;
-    for (const struct fsm_notifier *n = fsm_notifier_first(f); n; n = n->following) {
-        struct slice own = pattern;
-
-        if (n->only_named || (own.len > 0 && !notifier_uses_assigns(own, rule, n->name)))
-            continue;
-        own = own.len > 0 ? own : notifier_uses_pattern(f, n->name);
-        if (own.len > 0) {
-            reject_mixing(call, n->name, own);
-            return false;
-        }
-    }
-    return true;
-}
-
 void handle_set_notify_rule(struct api_call *call, void *request) {
     const Chronos__V1__SetNotifyRuleRequest *req = request;
     Chronos__Internal__V1__SetNotifier body = CHRONOS__INTERNAL__V1__SET_NOTIFIER__INIT;
 
     if (!omitted_check_target(call, "queue", req->queue, req->all) ||
-        notify_rule_take(call, req->rule, req->queue[0] ? "queue rule" : "rule", &body.rule) != 0 ||
-        !separates_teams(call, slice_of_text(req->queue), slice_of(body.rule.data, body.rule.len)))
+        notify_rule_take(call, req->rule, req->queue[0] ? "queue rule" : "rule", &body.rule) != 0)
         return;
     body.queue = req->queue;
     body.action = FSM_NOTIFIER_RULE;

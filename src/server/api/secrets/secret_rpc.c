@@ -9,6 +9,7 @@
 #include "base/patterns.h"
 #include "base/words.h"
 #include "core/controllers/secrets/sealing.h"
+#include "core/fsm/versions/versions.h"
 #include "server/api/access/access.h"
 #include "server/api/api_impl.h"
 #include "server/api/secrets/secret_check.h"
@@ -219,6 +220,25 @@ static bool covers(struct api_call *call, const char *name, const char *queues, 
     return true;
 }
 
+/* Returns true if the space-separated @queues, which come with a new value, are empty or those of
+ * @old. Otherwise fails the call: it may be meant to create a secret, and no call can read the
+ * value that it would replace. */
+static bool keeps_queues(struct api_call *call, const struct fsm_secret *old, const char *queues) {
+    const uint64_t version = fsm_version(fsm_of(call), FSM_OBJECT_SECRET, slice_of_text(old->name));
+    char remedy[96] = "first change only its queues (--keep-value)";
+
+    if (!queues[0] ||
+        (patterns_within(queues, old->queues) && patterns_within(old->queues, queues)))
+        return true;
+    if (version != 0) /* there are no versions while an upgrade is held */
+        (void) snprintf(remedy, sizeof(remedy),
+                        "pass --version %" PRIu64 " to replace its value and its queues", version);
+    return api_fail(call, RPC_FAILED_PRECONDITION,
+                    "queues: the secret %s already exists for the queues %.200s; choose another "
+                    "name, or %s",
+                    old->name, old->queues, remedy);
+}
+
 /* @value is the new value, or empty if it does not change. */
 static void propose(struct api_call *call, Chronos__Internal__V1__SetSecret *body,
                     struct slice value, struct api_condition condition, api_proposed_fn *then) {
@@ -235,6 +255,8 @@ static void propose(struct api_call *call, Chronos__Internal__V1__SetSecret *bod
                 gets_default
                     ? "; a new secret belongs to the queue default, unless you name its queues"
                     : "") ||
+        (old && value.len > 0 && condition.version == 0 && !condition.create_only &&
+         !keeps_queues(call, old, body->queues)) ||
         !secret_check_change(call, body->name, value) ||
         !keep(call, body->name, strlen(body->name) + 1))
         return;
@@ -262,40 +284,6 @@ static void on_set(struct api_call *call, const struct replica_proposed *res) {
     api_answer(call, &resp.base);
 }
 
-/* Returns true if a token with a scope has last changed @s. */
-static bool is_of_team(const struct fsm *f, const struct fsm_secret *s) {
-    for (const struct fsm_token *t = fsm_token_first(f); t; t = t->next)
-        if (access_is_scoped(t) && strcmp(t->name, s->updated_by) == 0)
-            return true;
-    return false;
-}
-
-/* Returns false, and fails the call, if @req may be meant to create a secret, but would replace the
- * value of another one with that name. No call can read the old value, so it would be lost. */
-static bool means_stored(struct api_call *call, const Chronos__V1__SetSecretRequest *req) {
-    const struct fsm_secret *old = fsm_secret_find(fsm_of(call), slice_of_text(req->name));
-    const struct fsm_token *t = access_token(call);
-    bool is_foreign;
-
-    /* propose() rejects the name without revealing the queues of another team. */
-    if (!old || req->version != 0 || req->create_only ||
-        (access_is_scoped(t) && (!t->queues[0] || !patterns_within(old->queues, t->queues))))
-        return true;
-    /* The default and "*" do not show that a caller without a scope knows of the team's secret. */
-    is_foreign = !access_is_scoped(t) && is_of_team(fsm_of(call), old) &&
-                 !patterns_have(old->queues, slice_of_text(SCHEMA_JOB_SPEC_QUEUE_DEFAULT));
-    if (!is_foreign && req->n_queues == 0)
-        return true;
-    for (size_t i = 0; i < req->n_queues; i++)
-        if (patterns_overlap(slice_of_text(old->queues), slice_of_text(req->queues[i])) &&
-            !(is_foreign && strcmp(req->queues[i], "*") == 0))
-            return true;
-    return api_fail(call, RPC_FAILED_PRECONDITION,
-                    "queues: the secret %s already exists for the queues %s, and %s has set it; "
-                    "choose another name, or name those queues to replace its value",
-                    old->name, old->queues, old->updated_by);
-}
-
 static void set(struct api_call *call, void *request) {
     const Chronos__V1__SetSecretRequest *req = request;
     Chronos__Internal__V1__SetSecret body = CHRONOS__INTERNAL__V1__SET_SECRET__INIT;
@@ -312,8 +300,6 @@ static void set(struct api_call *call, void *request) {
         secret_key_fail(call, r, &why);
         return;
     }
-    if (value.len > 0 && !means_stored(call, req))
-        return;
     for (size_t i = 0; i < req->n_queues; i++) {
         if (!words_have(queues, ' ', req->queues[i], strlen(req->queues[i])))
             len += (size_t) snprintf(queues + len, sizeof(queues) - len, "%s%s", len ? " " : "",

@@ -152,6 +152,83 @@ static void set_queue(struct fixture *x, const char *name, const Chronos__V1__No
     assert_int_equal(fixture_do(x, COMMAND(SET_QUEUE, body, x->now_ms)), FSM_OK);
 }
 
+static void set_pattern(struct fixture *x, const char *pattern,
+                        const Chronos__V1__NotifyRule *rule) {
+    Chronos__Internal__V1__SetNotifier body = CHRONOS__INTERNAL__V1__SET_NOTIFIER__INIT;
+    uint8_t packed[256];
+
+    body.action = FSM_NOTIFIER_RULE;
+    body.queue = pb_text(pattern);
+    body.rule = (ProtobufCBinaryData){chronos__v1__notify_rule__pack(rule, packed), packed};
+    assert_int_equal(fixture_do(x, COMMAND(SET_NOTIFIER, body, x->now_ms)), FSM_OK);
+}
+
+/* Fails a job in @queue, and returns true if the notification of @name has its output. */
+static bool gets_output(struct fixture *x, const char *queue, const char *name) {
+    _cleanup_(arena_done) struct arena a = {.max_bytes = 1 << 20};
+    bool has_output;
+
+    (void) run(x, queue, 0, true, "salaries");
+    assert_int_equal(waiting(x, name), 1);
+    has_output = oldest(x, name, &a)->output.len > 0;
+    assert_int_equal(settle(x, name, FSM_NOTICE_DELIVERED, 0), FSM_OK);
+    return has_output;
+}
+
+/* From level 10 on, the notifier of some queues gets the failures of others without their text. */
+static void test_assigned_notifier(void **state) {
+    char *team[] = {pb_text("team")};
+    const Chronos__V1__NotifyRule to = rule_of(team, 1, NULL, 0), empty = rule_of(NULL, 0, NULL, 0);
+    Chronos__V1__NotifyRule output_to = empty;
+
+    (void) state;
+    output_to.output_to = team;
+    output_to.n_output_to = 1;
+    for (uint32_t level = 9; level <= 10; level++) {
+        struct fixture x;
+
+        fixture_begin(&x, (struct fixture_setup){.now_ms = HOUR, .level = level, .slots = 100});
+        set_queue(&x, "billing", &to);
+        assert_int_equal(set(&x, FSM_NOTIFIER_CREATE, "team", NULL), FSM_OK);
+        assert_true(gets_output(&x, "billing", "team"));
+        assert_int_equal(gets_output(&x, "shop", "team"), level == 9);
+        fixture_restart(&x);
+        assert_int_equal(gets_output(&x, "shop", "team"), level == 9);
+        set_queue(&x, "billing", &empty);
+        assert_true(gets_output(&x, "shop", "team"));
+        set_pattern(&x, "billing.*", &output_to);
+        assert_int_equal(gets_output(&x, "shop", "team"), level == 9);
+        assert_int_equal(set(&x, FSM_NOTIFIER_RULE, "", &to), FSM_OK);
+        assert_true(gets_output(&x, "shop", "team"));
+        restart_and_end(&x);
+    }
+}
+
+/* From level 10 on, each field comes from the longest matching pattern that sets it. */
+static void test_shorter_patterns(void **state) {
+    char *ops[] = {pb_text("ops")}, *team[] = {pb_text("team")}, *done[] = {pb_text("finished")};
+    const Chronos__V1__NotifyRule to_ops = rule_of(ops, 1, NULL, 0),
+                                  to_team = rule_of(team, 1, NULL, 0),
+                                  finished = rule_of(NULL, 0, done, 1);
+
+    (void) state;
+    for (uint32_t level = 9; level <= 10; level++) {
+        struct fixture x;
+
+        fixture_begin(&x, (struct fixture_setup){.now_ms = HOUR, .level = level, .slots = 100});
+        assert_int_equal(set(&x, FSM_NOTIFIER_CREATE, "ops", NULL), FSM_OK);
+        assert_int_equal(set(&x, FSM_NOTIFIER_CREATE, "team", NULL), FSM_OK);
+        assert_int_equal(set(&x, FSM_NOTIFIER_RULE, "", &to_ops), FSM_OK);
+        set_pattern(&x, "b*", &to_ops);
+        set_pattern(&x, "billing.eu.*", &finished);
+        set_pattern(&x, "billing.*", &to_team);
+        (void) run(&x, "billing.eu.cards", 0, false, "");
+        assert_int_equal(waiting(&x, "team"), level == 10);
+        assert_int_equal(waiting(&x, "ops"), level == 9);
+        restart_and_end(&x);
+    }
+}
+
 /* The queue's word counts before the cluster's, field by field. */
 static void test_rules(void **state) {
     char *ops[] = {pb_text("ops")}, *team[] = {pb_text("team")}, *none[] = {pb_text("none")};
@@ -519,6 +596,8 @@ int main(void) {
         cmocka_unit_test(test_broken_and_fixed),
         cmocka_unit_test(test_output),
         cmocka_unit_test(test_rules),
+        cmocka_unit_test(test_assigned_notifier),
+        cmocka_unit_test(test_shorter_patterns),
         cmocka_unit_test(test_output_to_is_inherited),
         cmocka_unit_test(test_only_named),
         cmocka_unit_test(test_schedule),
