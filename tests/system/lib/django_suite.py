@@ -338,9 +338,9 @@ def worker_relay(c, p):
 
 
 def children(c, p):
-    """The submits of a handler are its children, also inside a transaction, where they are never merged."""
+    """The submits of a handler are its children, also inside a transaction."""
     p.worker()
-    cases = [("shop:delegate", {"way": way}, count) for way, count in (("plain", 1), ("atomic", 2), ("batch", 2))]
+    cases = [("shop:delegate", {"way": way}, count) for way, count in (("plain", 1), ("atomic", 1), ("batch", 2))]
     cases += [("shop:probes.framework.delegate", {"args": [], "kwargs": {}}, 2)] * (p.version >= 6)
     for task, arguments, count in cases:
         job = p.client.submit(JobRequest.task(task, arguments, retry=Retry(1, delay=0.01)))

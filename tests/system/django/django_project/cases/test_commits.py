@@ -485,7 +485,7 @@ class InTestCase(OwnQueue, TestCase):
 
     def test_interrupted_task(self):
         @app.task
-        def store_rows(*attempts):
+        def store_rows(attempts):
             for value in attempts[context().attempt - 1]:
                 with transaction.atomic():
                     self.submit(value.rstrip("!"))
@@ -496,7 +496,7 @@ class InTestCase(OwnQueue, TestCase):
         for first, second, expected in ((["a"], ["a", "b"], "ab"), (["a!"], ["a"], "a"), (["a!", "a"], ["a"], "a"),
                                         (["a"], ["a", "a"], "aaa"), (["a", "b"], ["c", "b"], "abbc")):
             with self.subTest(first=first, second=second), testing.eager(app, interrupt=True):
-                job = store_rows.submit(first, second)
+                job = store_rows.submit([first, second])
                 self.assertEqual((job.wait().attempt, len(list(job.children()))), (2, len(expected)))
 
     def test_eager(self):

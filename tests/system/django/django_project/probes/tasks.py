@@ -144,7 +144,8 @@ def release():
     return RELEASE
 
 
-app.schedule(f"report-{RELEASE}", "@every 1s", release.request())
+# The job differs too, because a synchronization rejects a mere change of the name.
+app.schedule(f"report-{RELEASE}", "@every 1s", release.options(limit_key=f"release-{RELEASE}").request())
 
 if os.environ.get("SHOP_QUERY_AT_IMPORT"):
     session()  # The worker's processes must not inherit this connection.
