@@ -24,6 +24,10 @@ ALLOWED = {
     # The detail of an audit record is a value, not a sentence.
     "src/cli/access/cmd_audit.c": 1,
     "src/server/api/stop.c": 1,
+    # The user has written both reasons.
+    "src/cli/schedule/cmd_schedule.c": 1,
+    # Python's TypeError has no field for the name of the argument.
+    "sdk/python/chronos_tasks/_handler/execute.py": 1,
     # The text comes from a job.
     "src/server/api/jobs/explain_job.c": 2,
     "sdk/python/chronos_tasks/django/backend.py": 1,

@@ -180,8 +180,9 @@ void jm_notify_audience(struct job_model *m, const struct jm_audience *a, const 
             if (!(recipients(m, &a->rules[k]) & 1U << i) || sent[i] & event)
                 continue;
             sent[i] |= event;
-            expect(m, &m->notifiers[i], a->count == 1 ? a->rules : NULL, __builtin_ctz(event),
-                   subject, !a->single_run && event & (JM_EVENT(BROKEN) | JM_EVENT(FIXED)));
+            expect(m, &m->notifiers[i], a->count == 1 && !a->has_other_queue ? a->rules : NULL,
+                   __builtin_ctz(event), subject,
+                   !a->single_run && event & (JM_EVENT(BROKEN) | JM_EVENT(FIXED)));
             m->stats[SIM_STAT_NOTICES_BY_NAME] += a->rules[k].to >> i & 1;
             m->stats[SIM_STAT_NOTICES_BY_LATER_QUEUE] += k > 0;
         }

@@ -31,7 +31,8 @@ struct jm_rule {
 /* The rules of a schedule, one for each of its queues. */
 #define JM_AUDIENCE_MAX 8
 struct jm_audience {
-    bool single_run; /* the events are about one run, and are not state changes */
+    bool single_run;      /* the events are about one run, and are not state changes */
+    bool has_other_queue; /* the rule of another queue may decide who gets the text of the job */
     struct jm_rule rules[JM_AUDIENCE_MAX];
     size_t count;
 };

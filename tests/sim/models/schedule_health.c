@@ -33,7 +33,10 @@ static void recount(struct model_schedule *s) {
 
 struct jm_audience model_audience(const struct schedule_model *m, const struct model_schedule *s) {
     const bool by_steps = s->graph.count > 0 && m->job_model->level >= JM_WHOLE_RUN_LEVEL;
-    struct jm_audience a = {.count = s->deleted ? 0 : by_steps ? s->step_queues_count : 1};
+    struct jm_audience a = {.count = s->deleted ? 0
+                                     : by_steps ? s->step_queues_count
+                                                : 1,
+                            .has_other_queue = s->has_other_queue};
     uint32_t lowest = 0;
 
     for (size_t i = 0; i < a.count; i++) {
@@ -373,6 +376,7 @@ void model_health_mended(struct schedule_model *m, struct model_schedule *s,
 void model_health_batch_failed(struct schedule_model *m, struct model_schedule *s,
                                const struct jm_job *batch) {
     sim_count(m->world, SIM_STAT_BATCHES_FAILING_SCHEDULES);
+    s->has_other_queue |= batch->queue_hash != s->queue_hash;
     model_touch(m, &s->pause);
     add_run(m, s,
             (struct model_run){.first = batch->seq,

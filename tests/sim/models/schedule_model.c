@@ -160,6 +160,7 @@ static void define(struct schedule_model *m, struct model_schedule *s,
         s->graph.count = 0;
     define_queues(s, spec);
     s->max_attempts = p->max_attempts;
+    s->has_other_queue |= s->queue_hash != 0 && s->queue_hash != jm_text_hash(p->queue);
     s->queue_hash = jm_text_hash(p->queue);
     s->overlap = (int) p->overlap;
     s->on_each = p->on_each;

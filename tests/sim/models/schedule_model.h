@@ -323,9 +323,10 @@ struct model_schedule {
     uint64_t failures, missed;
     uint64_t open_failures; /* of jobs with their own values */
     int64_t broken_since_ms;
-    bool has_succeeded; /* as far as the stored runs have shown since JM_BACKSTOP_LEVEL */
-    bool reported;      /* a notification about the current failure has been sent */
-    bool recovery_due;  /* an open failure was closed while other runs were failing */
+    bool has_succeeded;   /* as far as the stored runs have shown since JM_BACKSTOP_LEVEL */
+    bool reported;        /* a notification about the current failure has been sent */
+    bool has_other_queue; /* a message can quote a job that is not in the schedule's queue */
+    bool recovery_due;    /* an open failure was closed while other runs were failing */
     struct model_stall stall;
     struct model_backstop backstop;
     uint64_t completed; /* the first job of the last run that covered its period, or 0 */

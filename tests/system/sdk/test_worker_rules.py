@@ -132,7 +132,7 @@ def test_lost_acknowledgement(c):
         c.equal(f"{kind}: the result is stored", (finished(job).state, worker.noted("hook")), ("completed", []))
         leader.kill()
         send_again.set()
-        poll_for(lambda: worker.noted("hook"), WAIT_S)  # pylint: disable=cell-var-from-loop
+        wait_for(lambda: worker.noted("hook"), WAIT_S)  # pylint: disable=cell-var-from-loop
         c.equal(f"{kind}: on_success runs once", (worker.stop(), worker.noted("hook")), (0, [job.id]))
         for node in nodes.live():
             node.kill()

@@ -76,7 +76,7 @@ const apiTerms: [RegExp, string][] = [
   [/ is at version \d[^.]*/, ' has changed since this page read it; check it and try again'],
   [/^is missing$/, 'this field is required'],
   [/,? or set ignore_overlap to run both at once/, ''],
-  [/retry it by its id or with --all-runs|use `chronos workflow rerun` with its id/, 'run it again from its page'],
+  [/retry it by its id or with --all-runs|use `[a-z ]+ rerun` with its id/, 'run it again from its page'],
 ];
 
 export const withoutApiTerms = (message: string): string =>
