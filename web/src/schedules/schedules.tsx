@@ -152,7 +152,11 @@ const bulkActions: BulkAction<Schedule>[] = [
     run: async (names, tally, how, total) => {
       // The default distinguishes this pause from one that another user has set without a reason.
       const reason = total > 1 && !how?.reason ? 'paused as a group' : how?.reason;
-      tally.add(await call('PauseSchedule', { name: names[0], ...how, reason, in_group: total > 1 }), names, 'it was already paused');
+      tally.add(
+        await call('PauseSchedule', { name: names[0], ...how, reason, in_group: total > 1 }),
+        names,
+        'it was already paused',
+      );
     },
   },
   {
