@@ -24,6 +24,7 @@ BLANKS = ("", ".", "..")
 MAY_BE_EMPTY = {
     "job submit": {"--name"}, "schedule create": {"--description", "--job-name"},
     "schedule update": {"--description", "--job-name"}, "schedule list": {"--prefix"},
+    "schedule resume": {"--reason"},  # selects the pauses that have no reason
     "schedule pause": {"--reason"}, "queue pause": {"--reason"}, "cluster pause": {"--reason"},
     "worker": {"--users", "--default-user", "--cgroup", "--http-allow", "--http-ca", "--container-images",
                "--container-mounts", "--forward-output", "--scope-users"}, "setup first": {"--users"},
