@@ -28,7 +28,7 @@ app = App(namespaced=False)
 
 @app.task(retry=Retry(1, delay=0.001))
 async def parent():
-    await asyncio.gather(*(app.async_client.submit(JobRequest.task("none", i % 5, queue="children"))
+    await asyncio.gather(*(app.async_client.submit(JobRequest.task("none", min(i, 16), queue="children"))
                            for i in range(20)))
     assert context().failures
 
@@ -258,9 +258,9 @@ def test_children(c):
     worker = processes.start([sys.executable, "-c", PARENT], env=env, stderr=subprocess.DEVNULL)
     parents = reader.submit_many(JobRequest.task("parent", {}) for _ in range(3))
     attempts = [parent.wait(WAIT_S).attempt for parent in parents]
-    c.equal("concurrent children keep their parents, and a retry does not repeat them",
+    c.equal("concurrent children keep their parents, and a retry repeats only those that are equal",
             (attempts, [sorted(child.input for child in parent.children()) for parent in parents]),
-            ([2] * 3, [sorted([*range(5)] * 4)] * 3))
+            ([2] * 3, [[*range(16), *[16] * 8]] * 3))
     worker.terminate()
     worker.wait(WAIT_S)
 
