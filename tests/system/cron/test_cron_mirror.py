@@ -443,6 +443,8 @@ def test_reinstall(c, w):
     _, out, err = w.cluster.cli("schedule", "export", "--crontab", "--user-column",
                                 env={"CHRONOS_TOKEN": w.cluster.token})
     c.check("and they can be exported", f"{R} later" in out, (out, err))
+    # A handover ends at least five seconds before the next minute, and minute() skips that time.
+    checks.wait_for(pathlib.Path(w.dir, "cron/claim").exists, 30, 0.05)  # The worker has read the entries.
     c.equal("only the files' entries run", w.minute(lambda r: r["chronos"]), {"chronos": ["root system"]})
 
 
