@@ -14,7 +14,7 @@ from typing import Any
 
 from tests.system.lib import checks, processes
 from tests.system.lib.checks import Checks
-from tests.system.lib.cluster import BIN, Cluster, cli
+from tests.system.lib.cluster import BIN, FEATURE_LEVEL, Cluster, cli
 from tests.system.lib.task_worker import TaskWorker, post
 
 Json = dict[str, Any]
@@ -286,7 +286,11 @@ def test_existing_retry(c: Checks, w: Cluster) -> None:
         c.equal("that retry resumes", fail_after(worker, 2), 1)
         third = w.must("job", "retry", second, "--from-start").split()[-1]
         c.equal("the remedy starts over", fail_after(worker, 3), None)
-        c.equal("and can be repeated", w.must("job", "retry", second, "--from-start").split()[-1], third)
+        code, out, err = w.cli("job", "retry", second, "--from-start")
+        if FEATURE_LEVEL >= 10:
+            c.equal("and can be repeated", (code, out.split()[-1:]), (0, [third]))
+        else:  # A job does not record that it has started over.
+            c.check("and a repetition names that retry", code != 0 and f"retried as {third}" in err, err)
     plain = submit(w, "nobody")
     w.must("job", "cancel", plain)
     again = retry(w, plain)
