@@ -11,7 +11,7 @@ import random
 import grpc
 
 from tests.system.lib import checks, rpc
-from tests.system.lib.cluster import Cluster, cli
+from tests.system.lib.cluster import FEATURE_LEVEL, Cluster, cli
 from tests.system.lib.fixture import Fixture
 from tests.system.lib.ghost import Ghost
 
@@ -105,6 +105,21 @@ def test_keys(c, w):
     c.equal("other keys displace no key", {key: w.client.submit(rpc.noop(), key=key).job_id for key in keys}, keys)
 
 
+def test_held_keys(c, w):
+    """Before feature level 10, the number of keys has a limit."""
+    def alarms():
+        return [a for a in w.client.status().alarms if "keys_full" in a]
+
+    c.equal("the limit of keys has a default", w.client.status().retention.max_keys, 1000000)
+    code, out, err = w.command("cluster", "retention", "--max-keys", "1000")
+    c.require("the limit is set", code == 0 and "1000" in out, out + err)
+    for future in [w.client.submit_future(rpc.noop(), key=f"order-{n}") for n in range(1001)]:
+        future.result()
+    c.check("a full table raises an alarm", checks.poll_for(alarms, 30) and "instead of 24 hours" in alarms()[0])
+    w.command("cluster", "retention", "--max-keys", "5000")
+    c.check("a higher limit clears it", checks.poll_for(lambda: not alarms(), 30))
+
+
 def test_failover(c, w):
     plain = w.done()
     leader = w.cluster.leader()
@@ -179,5 +194,5 @@ def test_space(c):
 
 if __name__ == "__main__":
     world = Retention()
-    checks.run(*checks.bind(world, test_default, test_jobs, test_keys, test_failover, test_runs, test_queue,
-                            test_worker), test_space)
+    checks.run(*checks.bind(world, test_default, test_jobs, test_keys if FEATURE_LEVEL >= 10 else test_held_keys,
+                            test_failover, test_runs, test_queue, test_worker), test_space)
