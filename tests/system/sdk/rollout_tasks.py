@@ -63,7 +63,7 @@ def begin(work, lengths):
 
 
 def finish(work, attempt, exit_code):
-    if exit_code and work in ("unchecked", "blocking", "staged"):
+    if exit_code and work in ("unchecked", "blocking", "staged", "busy"):
         return
     if exit_code:
         raise subprocess.CalledProcessError(exit_code, work)
@@ -97,6 +97,10 @@ async def play(work: str, lengths: list[int]) -> None:
         exit_code = await asyncio.to_thread(subprocess.call, program(work, ticks, attempt))
     elif work == "staged":
         exit_code = await attempt.stage_async("program", lambda: run_program(program(work, ticks, attempt)))
+    elif work == "busy":
+        process = await asyncio.create_subprocess_exec(*program(work, ticks, attempt))
+        time.sleep(5 * TICK_S)
+        exit_code = await process.wait()
     elif work in CONFIG["programs"]:
         exit_code = await run_program(program(work, ticks, attempt))
     elif work == "call":

@@ -42,6 +42,7 @@ BURST = 300
 DRAIN_MS = 1000
 WAIT_S = 120
 # With the works "unchecked", "blocking" and "staged", a handler completes whatever the exit code of its program is.
+# The work "busy" also blocks the event loop while its program runs. That delays other jobs, so no seed draws it.
 WORKS = {"sleep": 1, "call": 3, "program": 2, "noisy": 2.5, "query": 2, "handoff": 2, "fail": 3, "unchecked": 1.5,
          "blocking": 1.5, "staged": 1.5}
 # These are the ticks of 0.1 seconds of the first attempt and of later ones. A long first attempt outlasts the drain.
@@ -50,13 +51,14 @@ LENGTHS = {"short": [3, 3], "long": [30, 3], "limited": [25, 25]}
 WAYS = ("explicit", "api", "cli", "schedule", "override")
 CONTRARY = {"retry": 3, "timeout": 50, "max_attempts": 1, "kill_grace": 3_600_000}
 TICKS = 'for i in $(seq $1); do {} || exit; echo work $2 $$ - >>ledger; done'
-PROGRAMS = {**dict.fromkeys(("program", "unchecked", "blocking", "staged"), TICKS.format("sleep 0.1")),
+PROGRAMS = {**dict.fromkeys(("program", "unchecked", "blocking", "staged", "busy"), TICKS.format("sleep 0.1")),
             "noisy": TICKS.format("sleep 0.05 && seq 15000")}
 STATES = {rpc.COMPLETED: "completed", rpc.FAILED: "failed"}
 FIXED = ("worker processes connected; burst once api; kill; job program short plain schedule; deploy systemd",
          "worker loop; job call long retry override; job program limited retry cli; deploy kubernetes",
          "worker loop; job staged long plain api; job blocking long plain api; job unchecked long plain api; "
-         "deploy systemd")
+         "deploy systemd",
+         "worker loop; job busy long plain api; deploy systemd")
 numbers = itertools.count(1)
 
 

@@ -14,7 +14,8 @@ import os
 import signal
 import socket
 import threading
-from collections.abc import Callable, Container, Iterator
+import traceback
+from collections.abc import Callable, Container, Iterable, Iterator
 from types import FrameType
 from typing import Any
 
@@ -44,20 +45,30 @@ def _may_run_again(context: Context, ending: dict[str, Any]) -> bool:
     return not (context.stop_reason == "cancelled" or ending.get("final") or context.is_last_attempt)
 
 
-def _programs_of(task: asyncio.Task[Any]) -> Iterator[tuple[int, int | None]]:
-    """Yields the id and the exit code of each program to which the variables of a waiting asyncio task refer."""
+def _frames_of(task: asyncio.Task[Any]) -> Iterator[FrameType]:
+    """Yields the frames of a waiting asyncio task. Those of the running task are only on the stack of its thread."""
     coroutine: Any = task.get_coro()
     while frame := getattr(coroutine, "cr_frame", None):
+        yield frame
+        coroutine = coroutine.cr_await
+
+
+def _programs_of(frames: Iterable[FrameType]) -> Iterator[tuple[int, int | None]]:
+    """Yields the id and the exit code of each program to which the variables of the frames refer."""
+    for frame in frames:
         for value in list(frame.f_locals.values()):
             if type(value) is asyncio.subprocess.Process:
                 yield value.pid, value.returncode
             elif issubclass(type(value), asyncio.SubprocessTransport):  # The program is still being started.
                 yield value.get_pid(), value.get_returncode()
-        coroutine = coroutine.cr_await
+
+
+def _has_signalled_program(frames: Iterable[FrameType]) -> bool:
+    return any(code in (None, -signal.SIGTERM) for _, code in _programs_of(frames))
 
 
 def _programs_in_use() -> set[int]:
-    return {pid for task in asyncio.all_tasks() for pid, _ in _programs_of(task)}
+    return {pid for task in asyncio.all_tasks() for pid, _ in _programs_of(_frames_of(task))}
 
 
 def _abandoned_programs(start: float) -> set[int]:
@@ -116,11 +127,14 @@ class AsyncProcess(HandlerProcess):
 
     def _attempts_with_programs(self, frame: FrameType | None) -> Container[Context | None]:
         affected: set[Context | None] = {*attempts_with_programs()}
-        if waits_for_program(frame, exit_mark()):  # The event loop itself is starting a program, or waits for one.
+        stack = [caller for caller, _ in traceback.walk_stack(frame)] if frame else []
+        # The running task is starting a program, waits for one, or computes while one runs. The order matters,
+        # because the objects of a program that is being started are incomplete.
+        if waits_for_program(frame, exit_mark()) or _has_signalled_program(stack):
             affected.add(current.get(None))
         owners = {task: self._contexts.get(attempt) for attempt, task in self._running.items()}
         for task in asyncio.all_tasks(self._loop):
-            if any(code in (None, -signal.SIGTERM) for _, code in _programs_of(task)):
+            if _has_signalled_program(_frames_of(task)):
                 # Before Python 3.12, only the handler's own task can be attributed to its attempt.
                 variables = getattr(task, "get_context", contextvars.Context)()
                 affected.add(owners.get(task) or variables.get(current))

@@ -22,6 +22,7 @@ from typing import NamedTuple
 KILL_WAIT = 1.0  # The worker waits this many seconds for killed programs to exit.
 # Programs inherit this variable. It consists of tags that each end with a slash, because workers can be nested.
 TAG_VARIABLE = "CHRONOS_OWNER_TAG"
+PROGRAM_MODULES = ("subprocess", "asyncio.subprocess", "asyncio.base_subprocess")
 
 
 class Process(NamedTuple):
@@ -133,7 +134,7 @@ def waits_for_program(frame: FrameType | None, mark: int) -> bool:
         return False
     if "system" in frame.f_code.co_names and (mark < exit_mark() or bool(own_children())):
         return True
-    return any(caller.f_globals.get("__name__") == "subprocess" for caller, _ in traceback.walk_stack(frame))
+    return any(caller.f_globals.get("__name__") in PROGRAM_MODULES for caller, _ in traceback.walk_stack(frame))
 
 
 def children_of_main_thread() -> set[int]:

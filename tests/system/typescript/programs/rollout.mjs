@@ -31,7 +31,7 @@ function query(context) {
 async function runProgram(work, ticks, { jobId, attempt }) {
   const child = spawn('sh', ['-c', config.programs[work], 'sh', ticks, `${jobId} ${attempt}`], { stdio: 'inherit' });
   const [code, signal] = await once(child, 'exit');
-  if (code === 0 || ['unchecked', 'blocking', 'staged'].includes(work)) return code === 0;
+  if (code === 0 || ['unchecked', 'blocking', 'staged', 'busy'].includes(work)) return code === 0;
   throw new Error(`the program has exited with ${signal ?? code}`);
 }
 
