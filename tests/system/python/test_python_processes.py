@@ -279,7 +279,7 @@ def test_thread_and_retry(c):
                 worker.call("outlast_attempt", value, kill_grace=0.4, retry=RETRY, **options).result, "alone")
     neighbour = worker.started("hold")
     c.equal("at the end of kill_grace, the process is killed, and a warning names the job",
-            (worker.call("outlast_attempt", timeout=1, kill_grace=0.1, retry=RETRY).result,
+            (worker.call("outlast_attempt", timeout=1, kill_grace=2, retry=RETRY).result,
              "because a thread or program of job" in worker.log()), ("alone", True))
     c.check("its neighbour runs again, although it has no retries",
             poll_for(lambda: worker.noted("waiting").count(neighbour.id) == 2, WAIT_S))
