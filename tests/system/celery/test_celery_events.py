@@ -139,7 +139,7 @@ def test_failover(c, w):
     monitor.await_event("task-succeeded", uuid=results[-1].id)
     nodes[0].kill()
     results += [w.tasks.add.delay(2, n) for n in range(5)]
-    value(results[-1])
+    monitor.await_event("task-succeeded", uuid=results[-1].id)  # The result can precede the task's events.
     stop(worker)
     monitor.await_event("worker-offline", hostname="failover@test")
     c.equal("a monitor receives each event once, although its node and the leader has failed",
