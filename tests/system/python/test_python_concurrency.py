@@ -4,6 +4,7 @@ import asyncio
 import contextvars
 import functools
 import re
+import socket
 import subprocess
 import sys
 import tempfile
@@ -222,6 +223,23 @@ async def test_cancellation(c, client, proxy):
             ([info.input for info in reader.jobs(queue="sent", states=["pending"])], inputs("other")), (["newer"], [1]))
 
 
+def test_cancelled_connect(c):
+    async def ignores_cancellation(address, iterations):
+        async with sdk.AsyncClient(address, token="", timeout=0.5) as client:
+            call = asyncio.ensure_future(client.job("j11").info())
+            for _ in range(iterations):
+                await asyncio.sleep(0)
+            was_running = call.cancel()
+            await asyncio.gather(call, return_exceptions=True)
+            return was_running and not call.cancelled()
+
+    with socket.socket() as refusing:
+        refusing.bind(("127.0.0.1", 0))
+        for kind, address in ("succeeds", cluster.addresses), ("fails", f"127.0.0.1:{refusing.getsockname()[1]}"):
+            c.equal(f"a call can be cancelled at each step of a connect that {kind}",
+                    [n for n in range(20) if asyncio.run(ignores_cancellation(address, n))], [])
+
+
 @with_client(timeout=0.5)
 async def test_outage(c, client, proxy):
     proxy.rewrite = (rb"^\{", b"<")  # The node stores the jobs, but no response is valid.
@@ -265,5 +283,5 @@ def test_children(c):
     worker.wait(WAIT_S)
 
 
-checks.run(test_many, test_streams, test_runs, test_rejected_streams, test_errors, test_cancellation, test_outage,
-           test_contexts, test_children)
+checks.run(test_many, test_streams, test_runs, test_rejected_streams, test_errors, test_cancellation,
+           test_cancelled_connect, test_outage, test_contexts, test_children)

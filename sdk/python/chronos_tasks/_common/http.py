@@ -15,13 +15,15 @@ import ssl
 import threading
 import time
 import urllib.parse
-from collections.abc import Callable, Sequence
-from typing import Any, NamedTuple, cast
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Any, NamedTuple, TypeVar, cast
 
 from .credentials import Path, has_saved_login, tls_files, tls_source, token_source
 from .errors import ApiError
 from .release import with_upgrade_advice
 from .version import __version__
+
+T = TypeVar("T")
 
 DEFAULT_ADDRESS = "127.0.0.1:7400"
 CONNECT_TIMEOUT = 3.0
@@ -367,6 +369,24 @@ class _Connection(asyncio.Protocol):
             self.waiter.set_exception(error)
 
 
+async def connected(opening: Awaitable[T], seconds: float, abort: Callable[[T], None]) -> T:
+    """Returns a new connection, or raises OSError. `abort` closes one that is complete after the caller has given up.
+
+    Before Python 3.12, wait_for() ignores a cancellation that coincides with the end of the operation.
+    """
+    task = asyncio.ensure_future(opening)
+    try:
+        if not (await asyncio.wait([task], timeout=seconds))[0]:
+            raise TimeoutError("timed out while connecting")
+    except (asyncio.CancelledError, TimeoutError):
+        if task.cancel():
+            await asyncio.wait([task])
+        if not (task.cancelled() or task.exception()):
+            abort(task.result())
+        raise
+    return task.result()
+
+
 class AsyncTransport:
     """Connections for asyncio. Each event loop gets its own."""
 
@@ -410,10 +430,7 @@ class AsyncTransport:
                 self._idle.pop(key, None)
         node = request.node
         opening = asyncio.get_running_loop().create_connection(lambda: _Connection(tls), node.host, node.port, ssl=tls)
-        try:
-            return (await asyncio.wait_for(opening, min(request.timeout, CONNECT_TIMEOUT)))[1]
-        except asyncio.TimeoutError:
-            raise TimeoutError("timed out while connecting") from None
+        return (await connected(opening, min(request.timeout, CONNECT_TIMEOUT), lambda pair: pair[0].abort()))[1]
 
     async def close(self) -> None:
         """Closes the idle connections of the running loop."""

@@ -12,7 +12,7 @@ import socket
 from collections.abc import Callable
 
 from .._common.errors import ApiError
-from .._common.http import CONNECT_TIMEOUT, Endpoints, Node, Request, Response
+from .._common.http import CONNECT_TIMEOUT, Endpoints, Node, Request, Response, connected
 from .._common.jobs import to_json
 from .._common.log import log
 
@@ -35,8 +35,8 @@ class Lifelines:
 
     async def close(self) -> None:
         """Closes all connections. Call it only when all handlers have ended."""
-        while running := [task for task in self._tasks if task.cancel()]:  # wait_for() can swallow a cancellation.
-            await asyncio.wait(running, timeout=0.01)
+        if running := [task for task in self._tasks if task.cancel()]:
+            await asyncio.wait(running)
 
     async def _maintain(self, node: Node) -> None:
         delay = RECONNECT_MIN
@@ -48,7 +48,7 @@ class Lifelines:
             except ApiError as error:
                 log.debug("node %s rejected a lifeline: %s", node.authority, error)
                 pause = RETRY_AFTER_ERROR
-            except (OSError, asyncio.TimeoutError) as error:
+            except OSError as error:
                 log.debug("the lifeline to %s failed: %r", node.authority, error)
                 pause, delay = delay, min(2 * delay, RECONNECT_MAX)
             if self._untried == {node}:
@@ -59,7 +59,7 @@ class Lifelines:
     async def _hold(self, node: Node) -> bool:
         """Opens a lifeline. Returns False if it is not accepted, or True when it has ended after its acceptance."""
         opening = asyncio.open_connection(node.host, node.port, ssl=self._endpoints.tls.get() if node.tls else None)
-        reader, writer = await asyncio.wait_for(opening, CONNECT_TIMEOUT)
+        reader, writer = await connected(opening, CONNECT_TIMEOUT, lambda pair: pair[1].transport.abort())
         try:
             if writer.is_closing():
                 raise ConnectionError("the node closed the connection")
