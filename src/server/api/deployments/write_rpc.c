@@ -16,8 +16,9 @@
 
 #define CONCURRENT_MAX 64UL /* a quarter of the default limits.pending_proposals */
 
-/* The inner calls of a write, in their order. */
-enum operation { RENAME, STORE, PAUSE, FINISHED };
+/* The inner calls of a write, in their order. A pause starts before the update and ends after it,
+ * so that a definition that is to be paused never runs. */
+enum operation { RENAME, PAUSE_FIRST, STORE, PAUSE, FINISHED };
 
 /* A write in progress. */
 struct slot {
@@ -202,11 +203,23 @@ static void start_pause(struct writing *w, struct slot *s) {
                     pauses ? &pause.base : &resume.base);
 }
 
+/* Leaves the schedule alone if its version will make the update fail. */
+static void start_pause_first(struct writing *w, struct slot *s) {
+    struct stored stored;
+
+    if (s->write->action == PLAN_ACTION(UPDATE) && s->write->pause == WANTED_PAUSE(ON) &&
+        read_stored(w, s->write->name, &stored) &&
+        (s->version == 0 || s->version == stored.rec->version))
+        start_pause(w, s);
+}
+
 static void start(struct writing *w, struct slot *s) {
     const Chronos__V1__ScheduleWrite *x = s->write;
 
     if (s->operation == RENAME)
         start_rename(w, s);
+    else if (s->operation == PAUSE_FIRST)
+        start_pause_first(w, s);
     else if (s->operation == PAUSE)
         start_pause(w, s);
     else if (x->action == PLAN_ACTION(CREATE))
