@@ -396,7 +396,7 @@ static int put(struct schedule_model *m, const Chronos__Internal__V1__PutSchedul
         rename_to(m, s, p->name);
     define(m, s, p, &follows);
     s->torn = !anew && (s->torn || !rule_same_ticks(&before, &s->rule));
-    model_reissue(m, s, anew);
+    model_reissue(m, s);
     model_settle(m, s);
     sim_count(m->world, SIM_STAT_SCHEDULES_EDITED);
     return FSM_OK;

@@ -461,7 +461,7 @@ void model_drop_some(struct schedule_model *m, struct model_schedule *s, enum mo
 uint64_t model_create_again(struct schedule_model *m, struct model_schedule *s,
                             const struct model_job *old);
 /* Reissues the waiting runs of @s after an edit. This is in schedule_revisions.c. */
-void model_reissue(struct schedule_model *m, struct model_schedule *s, bool has_new_ticks);
+void model_reissue(struct schedule_model *m, struct model_schedule *s);
 void model_settle(struct schedule_model *m, struct model_schedule *s);
 void model_cancel_runs(struct schedule_model *m, struct model_schedule *s, bool kill);
 /* schedule_requested.c: requested ticks, and the values that triggers pass to dependents. */

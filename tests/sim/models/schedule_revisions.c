@@ -85,7 +85,7 @@ static bool has_same_workers(const struct jm_wants *a, const struct jm_wants *b)
            strcmp(a->require, b->require) == 0;
 }
 
-void model_reissue(struct schedule_model *m, struct model_schedule *s, bool has_new_ticks) {
+void model_reissue(struct schedule_model *m, struct model_schedule *s) {
     const size_t count = MIN(s->open_count, (size_t) REISSUED_MAX);
     uint64_t open[REISSUED_MAX];
     struct jm_spec spec;
@@ -102,7 +102,7 @@ void model_reissue(struct schedule_model *m, struct model_schedule *s, bool has_
         uint64_t seq;
 
         if (!is_waiting_tick(j, job) || jm_is_followed(m->job_model, job) ||
-            (!j->requested && (has_new_ticks || model_paused(m, s, m->now_ms))) ||
+            (!j->requested && (j->generation != s->generation || model_paused(m, s, m->now_ms))) ||
             (job->queue_hash == s->queue_hash && has_same_workers(&job->spec.wants, &spec.wants)))
             continue;
         m->reissuing = true;

@@ -4,6 +4,8 @@
 Goal: the waiting tick runs exactly once, with the new definition, and does not block later ticks.
 Method: one node, on which no worker ever offers the old task. The test itself is the worker of the new one.
 """
+import json
+import pathlib
 import sys
 from typing import Any
 
@@ -104,10 +106,25 @@ def test_kept_ticks(c: Checks, w: World) -> None:
             w.cli("job", "submit", "--after", before[0], "--task", "dependent")
         w.update(name, "--task", "new", *options)
         c.equal(f"the tick of the {name} schedule keeps its job", w.open_jobs(name), before)
+        w.update(name, "--description", "text")
+        c.equal("also after a further edit", w.open_jobs(name), before)
+
+
+def test_applied_pause(c: Checks, w: World) -> None:
+    def apply(task: str, is_paused: bool) -> None:
+        file = pathlib.Path(w.cluster.directory) / "staged.json"
+        file.write_text(json.dumps({"source": "staged", "schedules": [
+            {"name": "staged", "cron": "@every 1s", "paused": is_paused, "job": {"task": task}}]}))
+        w.cli("schedule", "apply", str(file))
+
+    apply("old", False)
+    before = wait_for(lambda: w.open_jobs("staged"), 20)
+    apply("new", True)
+    c.equal("a file that pauses the schedule creates no job of its definition", w.open_jobs("staged"), before)
 
 
 if __name__ == "__main__":
     if FEATURE_LEVEL < 10:
         checks.skip_script("an edit reissues runs from feature level 10 on")
     checks.run(*checks.bind(World(1, workers=False), test_renamed_task, test_edits, test_kept_runs,
-                            test_kept_ticks))
+                            test_kept_ticks, test_applied_pause))

@@ -193,7 +193,6 @@ static int replace(struct fsm *f, struct apply *a, const struct item_put_schedul
     struct record_schedule *rec = &f->work->rec;
     struct item_handover h = {0};
     struct follow_wants after;
-    bool has_new_ticks;
     int r;
 
     r = record_decode(&record_shape_handover, s->handover, &h, NULL);
@@ -222,8 +221,7 @@ static int replace(struct fsm *f, struct apply *a, const struct item_put_schedul
         rec->deferred_boot_s = 0;
     r = drop_postponed(f, a, s->spec);
     /* Only the host knows what has become of the ticks that it starts, and reports that later. */
-    has_new_ticks = s->new_generation || follows_anew(rec, s, &after);
-    if (r == 0 && has_new_ticks)
+    if (r == 0 && (s->new_generation || follows_anew(rec, s, &after)))
         r = begin_generation(f, a, s->handover.len > 0 && rec->host.len == 0 ? &h : NULL);
     if (s->retired && rec->host.len > 0)
         host_start_end(f, a);
@@ -240,7 +238,7 @@ static int replace(struct fsm *f, struct apply *a, const struct item_put_schedul
     if (r == 0)
         r = links_set(f, rec->seq, after.seqs, after.count);
     if (r == 0)
-        r = schedule_reissue_runs(f, a, has_new_ticks);
+        r = schedule_reissue_runs(f, a);
     if (r == 0)
         r = schedule_settle(f, a); /* the new policy may let them run */
     return r < 0 ? r : schedule_store(f, a, FSM_SCHEDULE_PUT);

@@ -492,8 +492,7 @@ int backstop_tick_held_up(struct fsm *f, struct apply *a, const struct outcome *
  * run must end the problems that are only about runs that did not happen. */
 bool backstop_expects_no_success(const struct record_schedule *rec);
 /* Sets *ret to true if the oldest open run seems to hang. It has then probably caused the skip of a
- * later run, with its lock or through a guard that looks for its process. Call this for
- * each skipped run, because it remembers the normal duration before skips displace it. */
+ * later run, with its lock or through a guard that looks for its process. */
 int backstop_find_hanging_run(struct fsm *f, struct apply *a, bool *ret) _must_check_;
 /* These note that a run has completed, was skipped, or was cancelled. @is_blocked is the result of
  * backstop_find_hanging_run(). */
@@ -607,9 +606,8 @@ int retries_cancel_waiting(struct fsm *f, struct apply *a) _must_check_;
 
 /* ---- schedule_reissue.c -------------------- */
 
-/* Replaces the waiting jobs of f->work that its new definition would send to other workers.
- * @has_new_ticks is true if the edit has started a generation. */
-int schedule_reissue_runs(struct fsm *f, struct apply *a, bool has_new_ticks) _must_check_;
+/* Replaces the waiting jobs of f->work that its new definition would send to other workers. */
+int schedule_reissue_runs(struct fsm *f, struct apply *a) _must_check_;
 
 /* ---- schedule_boot.c -------------------- */
 

@@ -70,9 +70,9 @@ static int reissue(struct fsm *f, struct apply *a, uint64_t seq, const struct re
     return r;
 }
 
-int schedule_reissue_runs(struct fsm *f, struct apply *a, bool has_new_ticks) {
+int schedule_reissue_runs(struct fsm *f, struct apply *a) {
     const struct schedule_work *w = f->work;
-    const bool only_requested = has_new_ticks || schedule_paused_at(f, &w->rec, a->now_ms);
+    const bool is_paused = schedule_paused_at(f, &w->rec, a->now_ms);
     const size_t count = MIN(w->open_count, (size_t) RUNS_MAX);
     uint64_t open[RUNS_MAX]; /* w->open changes meanwhile */
     int r = 0;
@@ -89,8 +89,9 @@ int schedule_reissue_runs(struct fsm *f, struct apply *a, bool has_new_ticks) {
         if (j->state != S_PENDING || j->attempt > 0 || j->holds != 0 || fsm_after_needs(f, j->seq))
             continue;
         r = jobs_load(f, a, j, &job, &e);
-        if (r == 0 && (job.requested || !only_requested) && is_reissuable(&w->rec, &job, open[i]) &&
-            has_other_workers(&w->rec, &job))
+        if (r == 0 &&
+            (job.requested || (!is_paused && job.schedule_generation == w->rec.generation)) &&
+            is_reissuable(&w->rec, &job, open[i]) && has_other_workers(&w->rec, &job))
             r = reissue(f, a, open[i], &job);
     }
     return r;
