@@ -199,7 +199,6 @@ int backstop_find_hanging_run(struct fsm *f, struct apply *a, bool *ret) {
     *ret = false;
     if (f->feature_level < FSM_UNLIMITED_LEVEL)
         return 0;
-    w->rec.longest_run_ms = MAX(w->rec.longest_run_ms, health_longest_ms(&w->rec));
     if (!j || j->state != CHRONOS__V1__JOB_STATE__JOB_STATE_RUNNING ||
         (w->rec.longest_run_ms == 0 && !has_rare_ticks(&w->rec)))
         return 0;

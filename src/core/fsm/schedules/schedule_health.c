@@ -160,6 +160,18 @@ int64_t health_longest_ms(const struct record_schedule *rec) {
     return longest_ms;
 }
 
+static bool is_guarded(const struct fsm *f, const struct record_job *job) {
+    return f->feature_level >= FSM_UNLIMITED_LEVEL &&
+           fsm_job_is_guarded(job->state, job->spec, job->failure_message.len);
+}
+
+/* Updates longest_run_ms if the command of the stored @run has completed. A run from a lower
+ * feature level does not prove that, because it does not record whether a guard has ended it. */
+static void remember_longest(struct fsm *f, const struct fsm_run *run) {
+    if (f->feature_level >= FSM_UNLIMITED_LEVEL && run->state == S_COMPLETED && !run->guarded)
+        f->work->rec.longest_run_ms = MAX((int64_t) 1, health_longest_ms(&f->work->rec));
+}
+
 size_t health_cancelled_runs(const struct record_schedule *rec) {
     struct runs runs;
     size_t count = 0;
@@ -510,8 +522,7 @@ int health_run_ended(struct fsm *f, struct apply *a, const struct record_job *re
         .ended_ms = end->ended_ms,
         .promises = end->promises,
         .skipped = end->skipped,
-        .guarded = f->feature_level >= FSM_UNLIMITED_LEVEL && end->count == 1 &&
-                   fsm_job_is_guarded(rec->state, rec->spec, rec->failure_message.len),
+        .guarded = end->count == 1 && is_guarded(f, rec),
         .own_values = rec->own_values,
     };
     struct fsm_run failed;
@@ -551,8 +562,7 @@ int health_run_ended(struct fsm *f, struct apply *a, const struct record_job *re
     if (run.state == S_COMPLETED && run.own_values && rec->tick_reason == (int32_t) REASON(RERUN) &&
         c.kind != HEALTH_FIXED && f->work->rec.stall == 0)
         c.single_run = FSM_NOTICE_FIXED;
-    if (run.state == S_COMPLETED && !run.guarded)
-        f->work->rec.longest_run_ms = 0;
+    remember_longest(f, &run);
     if (run.state == S_COMPLETED && !is_blocked)
         backstop_run_completed(f, run.ended_ms);
     if (is_stopped) /* the host reports an entry that does not start */
@@ -606,6 +616,7 @@ static int mend(struct fsm *f, struct apply *a, struct runs *runs, size_t at, ui
     c.run = run;
     run->state = S_COMPLETED;
     run->skipped = false;
+    run->guarded = run->jobs == 1 && is_guarded(f, rec);
     run->job_seq = seq;
     run->began_ms = rec->began_ms == 0 ? 0 : MIN(rec->began_ms + f->clock_steps_ms, a->now_ms);
     run->ended_ms = a->now_ms;
@@ -627,6 +638,7 @@ static int mend(struct fsm *f, struct apply *a, struct runs *runs, size_t at, ui
         c.kind = HEALTH_FIXED;
     if (r == 0)
         r = pack_runs(f, runs);
+    remember_longest(f, run);
     return r < 0 ? r : schedule_health_set(f, a, &c);
 }
 

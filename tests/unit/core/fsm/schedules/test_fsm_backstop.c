@@ -113,6 +113,7 @@ static void test_hanging_lock_holder(_unused_ void **state) {
     skip_in(s, DAY / 2);
     assert_health(s, NONE);
     fixture_set_level(&x, FSM_UNLIMITED_LEVEL);
+    run_for(s, MINUTE);
     skip_in(s, MINUTE);
     assert_health(s, NO_SUCCESS);
     skip_in(s, MINUTE);
@@ -197,6 +198,39 @@ static void test_first_run_hangs(void **state) {
         report(hanging, COMMAND_SUCCEEDED);
         assert_health(s, NONE);
     }
+}
+
+/* Goal: a true guard does not count as a completion of a daemon's command, even if its run is from
+ * a lower feature level. */
+static void test_daemon_across_an_upgrade(_unused_ void **state) {
+    const uint64_t s = put_entry("*/5 * * * *", 0);
+
+    (void) start(tick_in(s, MINUTE));
+    for (int i = 0; i < 6; i++) {
+        const uint64_t job = start(tick_in(s, HOUR));
+
+        if (i == 3)
+            fixture_set_level(&x, FSM_UNLIMITED_LEVEL);
+        pass(1);
+        report(job, GUARD_SUCCEEDED);
+        assert_health(s, NONE);
+    }
+}
+
+/* Goal: neither does a true guard in the manual retry of the daemon's crash. */
+static void test_daemon_with_a_retry(_unused_ void **state) {
+    const uint64_t s = put_entry("*/5 * * * *", 0);
+    uint64_t job;
+
+    fixture_set_level(&x, FSM_UNLIMITED_LEVEL);
+    job = steps_run_to_end(&x, tick_in(s, MINUTE), FAILURE);
+    (void) start(tick_in(s, MINUTE));
+    fixture_ok(&x, cmd_retry(job, x.now_ms));
+    job = start(fixture_newest_job(&x));
+    pass(1);
+    report(job, GUARD_SUCCEEDED);
+    report(start(tick_in(s, HOUR)), GUARD_SUCCEEDED);
+    assert_health(s, NONE);
 }
 
 /* Goal: --longer-than declares that an entry with rare ticks keeps a daemon running. */
@@ -559,6 +593,8 @@ int main(void) {
         cmocka_unit_test_setup_teardown(test_slow_lock_holder, with_skips, tear_down),
         cmocka_unit_test_setup_teardown(test_hang_behind_a_true_guard, with_skips, tear_down),
         cmocka_unit_test_setup_teardown(test_first_run_hangs, with_skips, tear_down),
+        cmocka_unit_test_setup_teardown(test_daemon_across_an_upgrade, with_skips, tear_down),
+        cmocka_unit_test_setup_teardown(test_daemon_with_a_retry, with_skips, tear_down),
         cmocka_unit_test_setup_teardown(test_declared_daemon, with_skips, tear_down),
         cmocka_unit_test_setup_teardown(test_dependent_of_a_parallel_backfill, with_skips,
                                         tear_down),
