@@ -92,6 +92,16 @@ bool idiom_prepares(const struct shell_command *c) {
            (c->next == SHELL_SEQUENCE && shell_is_one_of("sleep", c->start, end));
 }
 
+bool idiom_only_succeeds(const struct shell_command *c) {
+    const char *end = shell_word_end(c->start, true);
+
+    if (c->next != 0 || !end)
+        return false;
+    return shell_is_one_of("true : echo printf logger", skip_directory(c->start), end) ||
+           (shell_is_one_of("exit", c->start, end) &&
+            shell_is_one_of("0", shell_skip_blanks(end), c->end));
+}
+
 const char *idiom_find_lock(const struct shell_command *c, const char **io_code) {
     bool is_flock = false, is_limited = false, is_value = false;
     /* If nothing follows, the line does the same without exec. */

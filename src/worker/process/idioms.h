@@ -16,6 +16,8 @@ bool idiom_is_unambiguous(const struct shell_command *c);
 /* Returns true if @c only prepares the next command. After any other command, a test may be
  * checking that command's work, and is not a guard. */
 bool idiom_prepares(const struct shell_command *c);
+/* Returns true if @c ends its line with a success and does no work, as in `... || true`. */
+bool idiom_only_succeeds(const struct shell_command *c);
 /* If @c runs a command under flock with a limited wait, returns the position of the lock's name.
  * If it has the option -E, *io_code becomes the position of its value. */
 const char *idiom_find_lock(const struct shell_command *c, const char **io_code);

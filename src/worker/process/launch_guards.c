@@ -210,6 +210,13 @@ static bool has_optional_mounts(char *const *envp) {
     return false;
 }
 
+/* Returns true if the line can do further work after @c has failed. Its commands end at @end. */
+static bool works_without(const struct shell_command *c, const struct shell_command *end) {
+    if (c->next & (SHELL_OR | SHELL_SEQUENCE))
+        return c + 1 == end || !idiom_only_succeeds(c + 1);
+    return (c->later & ~(unsigned) SHELL_PIPE) != (c->next & SHELL_AND);
+}
+
 int launch_guards_mark(char **argv, char *const *envp, bool was_packed, struct arena *arena) {
     const char *shell = strrchr(argv[0], '/'), *line = "", *copied, *paths;
     struct shell_command commands[SHELL_COMMANDS_MAX];
@@ -246,8 +253,7 @@ int launch_guards_mark(char **argv, char *const *envp, bool was_packed, struct a
         /* `TEST || exit 1` is a check, and has done its work if the test is true. */
         if (codes && decides && (c->next == SHELL_AND || strncmp(c[1].start, "exit ", 5) != 0))
             text = marked_guard(c, named, succeeds, accepts_tests, arena);
-        else if (lock &&
-                 ((decides && c->next == SHELL_AND) || c->later == 0 || c->later == SHELL_PIPE) &&
+        else if (lock && !works_without(c, commands + n) &&
                  resolves_to("flock", "/usr/bin/flock")) /* that of BusyBox lacks -E */
             text = marked_lock(c, lock, conflict_code, arena);
         if (text && !text[0] && codes && succeeds && accepts_tests &&

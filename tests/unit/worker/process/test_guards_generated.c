@@ -106,6 +106,8 @@ static const struct ending {
     {" && cat <<END\ntext\nEND\necho after", false},
     {" || exit $?", false},
     {" || echo failed ${?}", false},
+    {" || exit 0", false},
+    {"; echo done $?", false},
     {" || work 213", false},
     {"; . ./status", false},
     {"; work 3", false},
