@@ -212,6 +212,13 @@ def test_completed_ticks(c: Checks, w: World) -> None:
     w.cli("schedule", "set-completed", "load", "2020-01-03")
     w.says(c, prune, "chronos schedule rename load ingest", "chronos schedule delete load",
            stdin=files(kept=daily, ingest=load), code=2)
+    w.says(c, prune, "chronos schedule rename load ingest", code=2,
+           stdin=files(kept=daily, ingest={"cron": "5 3 29 2 *", "job": {"shell": "./load", "retry": 3}}))
+    for name, text in ("old", files(kept=daily)), ("new", json.dumps({"source": "new", "schedules": [
+            {"name": "ingest", **load}]})):
+        (w.dir / name).mkdir()
+        (w.dir / name / "all.yaml").write_text(text, encoding="ascii")
+    w.says(c, f"schedule apply {w.dir}/old {w.dir}/new --prune", "chronos schedule rename load ingest", code=2)
     w.says(c, prune + " --dry-run", "- load", stdin=files(kept=daily, ingest={**load, "paused": True}))
     w.cli("schedule", "rename", "load", "ingest")
     w.says(c, prune, "2 unchanged", stdin=files(kept=daily, ingest=load), quiet=True)

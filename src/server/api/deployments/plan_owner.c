@@ -272,10 +272,11 @@ enum plan_claim plan_owner_claim(struct plan *p, struct plan_entry *e,
 
 struct work_hashes {
     uint64_t jobs;  /* of the schedule's source name and jobs */
+    uint64_t work;  /* of its jobs' payloads, variables and hosts */
     uint64_t timed; /* of its jobs and times */
     uint64_t filed; /* the same, with the name of its file */
     uint64_t slot;  /* of its source with the file, and its times */
-    uint64_t alike; /* of its source name and times, and of its jobs as in hash_unnamed() */
+    uint64_t alike; /* of its source name and times, and of its work without the jobs' names */
 };
 
 static uint64_t hash_text(uint64_t hash, const char *text) {
@@ -296,17 +297,17 @@ static uint64_t hash_field(uint64_t hash, const struct schedule_field *f,
     return sum;
 }
 
-/* Hashes the values that select the data of @job, without the name of its task or program. Jobs
- * that differ in these values, as those of two customers do, are separate work. */
-static uint64_t hash_unnamed(uint64_t hash, const Chronos__V1__JobSpec *job) {
-    static const char *const keys[] = {"env", "host"};
-    const bool has_name = is_task(job) || job_payload_is_process(job);
+/* Hashes the values that select the data of @job. Jobs that differ in these values, as those of two
+ * customers do, are separate work. The name of its task or program counts only @with_name. */
+static uint64_t hash_data(uint64_t hash, const Chronos__V1__JobSpec *job, bool with_name) {
+    static const char *const keys[] = {"env", "host", "http_body"};
+    const bool skips_name = !with_name && (is_task(job) || job_payload_is_process(job));
     char *const *words;
     const size_t count = job_payload_words(job, &words);
 
     hash = hash_text(hash_text(hash, job_payload_name(job)), is_task(job) ? job->task->input : "");
     for (size_t i = 0; i < count; i++)
-        hash = hash_text(hash, words[i] + (i == 0 && has_name ? strcspn(words[i], " \t\n") : 0));
+        hash = hash_text(hash, words[i] + (i == 0 && skips_name ? strcspn(words[i], " \t\n") : 0));
     for (size_t i = 0; i < ARRAY_LEN(keys); i++)
         hash = hash_field(hash, schedule_field_of(keys[i], /* job= */ true), &job->base);
     return hash;
@@ -333,10 +334,12 @@ static struct work_hashes hash_work(struct plan *p, const Chronos__V1__ScheduleS
             h.jobs = hash_text(h.jobs, words[k]);
         for (size_t k = 0; k < schedule_job_fields_count; k++)
             h.jobs = hash_field(h.jobs, &schedule_job_fields[k], &job->base);
-        h.alike = hash_unnamed(h.alike, job);
+        h.work = hash_data(h.work, job, /* with_name= */ true);
+        h.alike = hash_data(h.alike, job, /* with_name= */ false);
     }
     for (size_t i = 0; i < spec->n_params; i++) {
         h.jobs = hash_text(h.jobs, spec->params[i]->default_value);
+        h.work = hash_text(h.work, spec->params[i]->default_value);
         h.alike = hash_text(h.alike, spec->params[i]->default_value);
     }
     h.timed = ~h.jobs;
@@ -373,6 +376,7 @@ void plan_owner_note_new(struct plan *p, struct plan_entry *e,
         return;
     h = hash_work(p, spec);
     note_hash(p, h.jobs, e);
+    note_hash(p, h.work, e);
     note_hash(p, h.timed, e);
     note_hash(p, h.filed, e);
     note_hash(p, h.slot, e);
@@ -526,7 +530,7 @@ static void check_deletion(struct plan *p, struct plan_entry *e, const struct pl
     if (completed_s > 0 && p->new_jobs.count > 0) {
         const struct work_hashes h = hash_work(p, stored->spec);
 
-        twin = u64map_get(&p->new_jobs, h.jobs);
+        twin = u64map_get(&p->new_jobs, h.work);
         if (!twin)
             check_renamed_job(p, e, h.alike);
     }
