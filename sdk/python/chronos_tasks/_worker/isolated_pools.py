@@ -13,6 +13,9 @@ from .process import Kind, Program
 from .spares import Spares
 
 BUSY_AFTER = 0.005  # A child whose handler has run for this many seconds gets no further attempts.
+# A child holds at most this many attempts. Passing them on must take far less than BUSY_AFTER. Otherwise their receiver
+# seems busy too, and the children keep taking them from each other.
+QUEUED_MAX = 128
 
 
 def _accepts(child: Child, now: float) -> bool:
@@ -105,7 +108,7 @@ class SyncPool(IsolatedPool):
         if self.backlog and free:
             share = math.ceil((len(self.backlog) + sum(len(child.attempts) for child in free)) / len(free))
             for child in sorted(free, key=lambda child: (len(child.attempts), child.is_early)):
-                self._send(child, share - len(child.attempts), now)
+                self._send(child, min(share, QUEUED_MAX) - len(child.attempts), now)
 
 
 class IsolatedAsyncPool(IsolatedPool):
