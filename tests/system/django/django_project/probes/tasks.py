@@ -140,12 +140,12 @@ def crash(whole_worker):
 
 
 @app.task
-def release():
+def release(declared_by=None):
     return RELEASE
 
 
-# The job and the times differ too, because a synchronization rejects a probable rename.
-app.schedule(f"report-{RELEASE}", f"@every {RELEASE}s", release.options(limit_key=f"release-{RELEASE}").request())
+# The argument differs too, because a synchronization rejects a probable rename.
+app.schedule(f"report-{RELEASE}", "@every 1s", release.request(declared_by=RELEASE))
 
 if os.environ.get("SHOP_QUERY_AT_IMPORT"):
     session()  # The worker's processes must not inherit this connection.
