@@ -212,9 +212,14 @@ static bool has_optional_mounts(char *const *envp) {
 
 /* Returns true if the line can do further work after @c has failed. Its commands end at @end. */
 static bool works_without(const struct shell_command *c, const struct shell_command *end) {
+    /* A pipeline can succeed although @c has failed, so `&&` after it can run its command. */
+    const unsigned passed = c->next == SHELL_AND ? SHELL_AND | SHELL_PIPE : SHELL_PIPE;
+
+    while (c->next & passed && c + 1 < end)
+        c++;
     if (c->next & (SHELL_OR | SHELL_SEQUENCE))
         return c + 1 == end || !idiom_only_succeeds(c + 1);
-    return (c->later & ~(unsigned) SHELL_PIPE) != (c->next & SHELL_AND);
+    return c->next != 0;
 }
 
 int launch_guards_mark(char **argv, char *const *envp, bool was_packed, struct arena *arena) {

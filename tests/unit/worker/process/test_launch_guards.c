@@ -59,6 +59,8 @@ static const char *const idioms[][2] = {
     {"flock -n held echo a || echo $?", HELD},
     {"flock -n held echo a || exit 0 # comment", HELD},
     {"flock -n held echo a; exit 0", HELD},
+    {"flock -n held echo a 2>&1 | cat || true", HELD},
+    {"flock -n held echo a && touch log || true", HELD},
 
     {"[ -d / ] && false", ""},
     {"[ 1 -eq ] && echo a", ""},
@@ -100,6 +102,8 @@ static const char *const idioms[][2] = {
     {"flock -n free false || true", ""},
     {"flock -n held echo a || exit 1", ""},
     {"flock -n held echo a || touch log", ""},
+    {"flock -n held echo a | cat && touch log || true", ""},
+    {"flock -n held echo a && echo b || touch log", ""},
     {"flock -n held echo a; echo b; touch log", ""},
     {"flock -n -E 0 held echo a && echo b", ""},
     {"false || flock -n held echo a", ""},
