@@ -57,6 +57,14 @@ static bool has_tag(struct slice image) {
     return end > 0 && image.data[end - 1] == ':';
 }
 
+struct slice container_image_repository(const char *image) {
+    struct slice name = slice_of(image, strcspn(image, "@"));
+
+    if (has_tag(name))
+        name.len = (size_t) ((const char *) memrchr(image, ':', name.len) - image);
+    return name;
+}
+
 bool container_image_is_latest(const char *image) {
     struct slice name = slice_of_text(image);
 

@@ -6,6 +6,8 @@
 
 /* Returns the problem with the name of an image, or NULL. */
 const char *container_image_problem(struct slice image);
+/* Returns @image without its tag and digest. */
+struct slice container_image_repository(const char *image);
 /* Returns true if @image has no digest, and either the tag "latest" or no tag. */
 bool container_image_is_latest(const char *image);
 /* Returns the problem with one entry of worker.container_images, or NULL. */

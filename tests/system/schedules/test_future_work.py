@@ -227,7 +227,20 @@ def test_completed_ticks(c: Checks, w: World) -> None:
         return files(kept=daily, fetch={**load, "job": {"shell": line}})
 
     w.says(c, prune, "chronos schedule rename ingest fetch", stdin=script("./fetch"), code=2)
+    (w.dir / "new/all.yaml").write_text(json.dumps({"source": "new", "schedules": [
+        {"name": "fetch", **load, "job": {"shell": "./fetch"}}]}), encoding="ascii")
+    w.says(c, f"schedule apply {w.dir}/old {w.dir}/new --prune", "chronos schedule rename ingest fetch", code=2)
     w.says(c, prune, "- ingest", stdin=script("./load --customer 7"))
+
+    def replace(old, new, *expected, code=0):
+        w.says(c, prune, stdin=files(kept=daily, before={"cron": "0 4 29 2 *", "job": old}))
+        w.cli("schedule", "set-completed", "before", "2020-01-03")
+        w.says(c, prune + " --dry-run", *expected, code=code,
+               stdin=files(kept=daily, later={"cron": "0 5 29 2 *", "job": new}))
+
+    replace({"image": "registry:5000/backup:1"}, {"image": "registry:5000/report:1"}, "- before")
+    replace({"image": "registry:5000/backup:1"}, {"image": "registry:5000/backup:2"}, "rename before later", code=2)
+    replace({"shell": "./sync", "working_dir": "/srv/a"}, {"shell": "./sync", "working_dir": "/srv/b"}, "- before")
 
 
 def test_imports(c: Checks, w: World) -> None:

@@ -4,6 +4,7 @@
 
 #include "lib/cron/civil.h"
 #include "lib/job/command_defaults.h"
+#include "lib/job/container_rules.h"
 #include "lib/job/job_payload.h"
 #include "lib/schedule/covered.h"
 #include "lib/schedule/spec_diff.h"
@@ -272,11 +273,11 @@ enum plan_claim plan_owner_claim(struct plan *p, struct plan_entry *e,
 
 struct work_hashes {
     uint64_t jobs;  /* of the schedule's source name and jobs */
-    uint64_t work;  /* of its jobs' payloads, variables and hosts */
+    uint64_t work;  /* of its jobs' programs, arguments, variables and hosts */
     uint64_t timed; /* of its jobs and times */
     uint64_t filed; /* the same, with the name of its file */
     uint64_t slot;  /* of its source with the file, and its times */
-    uint64_t alike; /* of its source name and times, and of its work without the jobs' names */
+    uint64_t alike; /* of its times, and of its work without the jobs' programs */
 };
 
 static uint64_t hash_text(uint64_t hash, const char *text) {
@@ -298,7 +299,8 @@ static uint64_t hash_field(uint64_t hash, const struct schedule_field *f,
 }
 
 /* Hashes the values that select the data of @job. Jobs that differ in these values, as those of two
- * customers do, are separate work. The name of its task or program counts only @with_name. */
+ * customers do, are separate work. Its task or program counts only @with_name. The working
+ * directory and the image's repository are part of a program's name. */
 static uint64_t hash_data(uint64_t hash, const Chronos__V1__JobSpec *job, bool with_name) {
     static const char *const keys[] = {"env", "host", "http_body"};
     const bool skips_name = !with_name && (is_task(job) || job_payload_is_process(job));
@@ -310,20 +312,24 @@ static uint64_t hash_data(uint64_t hash, const Chronos__V1__JobSpec *job, bool w
         hash = hash_text(hash, words[i] + (i == 0 && skips_name ? strcspn(words[i], " \t\n") : 0));
     for (size_t i = 0; i < ARRAY_LEN(keys); i++)
         hash = hash_field(hash, schedule_field_of(keys[i], /* job= */ true), &job->base);
-    return hash;
+    if (with_name && job->container) {
+        const struct slice image = container_image_repository(job->container->image);
+
+        hash = XXH3_64bits_withSeed(image.data, image.len, hash);
+    }
+    return with_name ? hash_text(hash, job->working_dir) : hash;
 }
 
 static struct work_hashes hash_work(struct plan *p, const Chronos__V1__ScheduleSpec *given) {
     static const char *const time_keys[] = {"cron", "time_zone", "after", "start", "end"};
     Chronos__V1__ScheduleSpec *spec = plan_have(p, spec_diff_copy(given, &p->api->scratch));
-    struct work_hashes h = {0};
+    struct work_hashes h = {.alike = 1}; /* All kinds of hashes share one table. */
     const Chronos__V1__JobSpec *job;
 
     if (!spec)
         return h;
     command_defaults_revert_schedule(spec); /* A stored schedule may have either defaults. */
     schedule_spec_strip(spec);
-    h.alike = XXH3_64bits(given->source, schedule_source_name_length(given->source));
     for (size_t i = 0; (job = schedule_spec_job(spec, i)); i++) {
         char *const *words;
         const size_t count = job_payload_words(job, &words);
