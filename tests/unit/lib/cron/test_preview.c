@@ -32,7 +32,7 @@ static void begin(struct world *w, Chronos__V1__ScheduleSpec *spec, const char *
                   int64_t after_s) {
     const struct env_zones env = fake_zones(fake);
     char *list[1] = {(char *) (uintptr_t) cron};
-    char zone[] = "America/New_York", name[] = "n";
+    static char zone[] = "America/New_York", name[] = "n"; /* @spec keeps both. */
     struct errtext e = {0};
 
     *w = (struct world){0};
