@@ -13,6 +13,7 @@ import re
 import shlex
 import shutil
 import subprocess
+import tomllib
 from collections.abc import Callable, Iterable, Iterator
 
 ROOT = pathlib.Path(__file__).resolve().parents[1]
@@ -112,6 +113,17 @@ def npm_step(folder: pathlib.Path, command: str) -> Task:
     return Task(f"npm.{folder.name}", ["sh", "-c", script], Load.TIMED, cwd=folder, is_test=False)
 
 
+def conda_step(name: str, packages: str, setup: str = "true") -> Task:
+    """Returns a step that installs conda-forge's packages in build/NAME, and then runs the shell command `setup`."""
+    recipe = shlex.quote(f"{packages}; {setup}")
+    script = (f"set -e; grep -qsxF {recipe} build/{name}/complete && exit; "
+              "command -v micromamba || { echo 'SKIPPED micromamba is not installed'; "
+              f"exit {EXIT_SKIPPED}; }}; rm -rf build/{name}; "
+              f'micromamba create --yes --quiet --prefix "$PWD/build/{name}" --override-channels '
+              f"--channel conda-forge {packages}; {setup}; echo {recipe} >build/{name}/complete")
+    return Task(f"conda.{name}", ["sh", "-c", script], Load.TIMED, is_test=False)
+
+
 def django6_step() -> Task:
     """Returns a step that installs Python 3.14 with Django 6, and current versions of the other
     libraries that the Python SDK integrates with."""
@@ -121,13 +133,13 @@ def django6_step() -> Task:
     # this line at each start.
     startup = 'import os; os.environ["GUNICORN_CMD_ARGS"] = "--no-control-socket"'
     startup_file = "build/django6/lib/python3.14/site-packages/gunicorn_options.pth"
-    script = (f"set -e; grep -qsxF '{packages}' build/django6/complete && test -f {startup_file} && exit; "
-              "command -v micromamba || { echo 'SKIPPED micromamba is not installed'; "
-              f"exit {EXIT_SKIPPED}; }}; rm -rf build/django6; "
-              'micromamba create --yes --quiet --prefix "$PWD/build/django6" --override-channels '
-              f"--channel conda-forge {packages}; echo '{startup}' >{startup_file}; "
-              f"echo '{packages}' >build/django6/complete")
-    return Task("conda.django6", ["sh", "-c", script], Load.TIMED, is_test=False)
+    return conda_step("django6", packages, f"echo '{startup}' >{startup_file}")
+
+
+def oldest_python_step() -> Task:
+    """Returns a step that installs the oldest Python that the SDK supports."""
+    project = tomllib.loads((ROOT / "sdk/python/pyproject.toml").read_text(encoding="utf-8"))["project"]
+    return conda_step("python_oldest", f"python={project['requires-python'].removeprefix('>=')}")
 
 
 class Steps:
@@ -137,7 +149,7 @@ class Steps:
         # The program is built first, so that system tests run while the other tests are compiled.
         self.program = build_step("program", "release")
         self.release = build_step("release", "release", (self.program,))
-        self.django6 = django6_step()
+        self.pythons = dict.fromkeys(NEED_DJANGO6, django6_step()) | {"python_oldest": oldest_python_step()}
         self.web = npm_step(ROOT / "web", "./packages.sh all")
         self.old_programs = {old.version: Task(f"old_program.{old.version}", ["tools/previous_release.sh", old.version],
                                                is_test=False) for old in releases()}
@@ -208,8 +220,8 @@ def needs_cluster(script: pathlib.Path) -> bool:
     return "CHRONOS_ADDRESSES" in "".join(script.read_text(encoding="utf-8").splitlines()[:20])
 
 
-def system_tests(build: Task, web: Task, django6: Task) -> Iterator[Task]:
-    """Yields today's system tests."""
+def system_tests(build: Task, web: Task, pythons: dict[str, Task]) -> Iterator[Task]:
+    """Yields today's system tests. `pythons` has the step for each test that needs another interpreter."""
     port = 9600  # Below the range from which tests/system/lib/cluster.py draws.
     installs: dict[pathlib.Path, Task] = {}
     paths = scripts("tests/system/*/test_*") + scripts("tests/system/*/*/test_*.js")
@@ -217,8 +229,8 @@ def system_tests(build: Task, web: Task, django6: Task) -> Iterator[Task]:
         path = ROOT / script
         reads_web = name in ("pages", "proxies", "sign_on_browser", "tarball")
         needs: tuple[Task, ...] = (build, web) if reads_web else (build,)
-        if name in NEED_DJANGO6:
-            needs += (django6,)
+        if name in pythons:
+            needs += (pythons[name],)
         if path.suffix == ".js":
             npm = "timeout 300 npm ci --prefer-offline --no-audit --no-fund"
             needs += (installs.setdefault(path.parent, npm_step(path.parent, npm)),)
@@ -310,7 +322,7 @@ def own_tests(steps: Steps) -> list[Task]:
         return Task(f"sim.{name}", list(command), needs=(release,), targets=("chronos-sim",))
 
     units = list(cmake_tests(release))
-    system = list(system_tests(program, steps.web, steps.django6))
+    system = list(system_tests(program, steps.web, steps.pythons))
     return [
         *system,
         *(on_date(test, "later") for test in system if test.name in CALENDAR_SYSTEM),

@@ -42,7 +42,8 @@ class DefaultExecutor(ThreadPoolExecutor):
         if not (context := current.get(None)) or getattr(function, "__wrapped__", function) is socket.getaddrinfo:
             return super().submit(function, *args, **kwargs)
         call = _Call(context)
-        _calls[future := super().submit(call.run, function, *args, **kwargs)] = call
+        future = super().submit(call.run, function, *args, **kwargs)
+        _calls[future] = call
         setattr(future, "cancel", _recording_cancel(weakref.ref(future), context))
         return future
 
