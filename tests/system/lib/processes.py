@@ -149,7 +149,7 @@ def run(argv, seconds=30, stdin=None, **options):
         out, err = p.communicate(stdin, timeout=seconds)
         code = p.returncode
     except subprocess.TimeoutExpired:
-        p.kill()
+        signal_pid(-p.pid, signal.SIGKILL)  # A child of the command would keep the pipes open.
         out, err = p.communicate()
         code = -99
     return code, out.decode("utf-8", "replace"), err.decode("utf-8", "replace")
