@@ -50,6 +50,7 @@ while os.path.exists("closed"):
 session = pathlib.Path("session").read_text()
 if os.environ["KIND"] == "python-repeated":
     atexit.register(note, "atexit")
+    pathlib.Path(f"imported-{os.getpid()}").touch()
 spares.LIFETIME = float(os.environ["LIFETIME"])
 app = chronos_tasks.App(os.environ["QUEUE"])
 app.task("work", isolate=True)(work_async) if os.environ["KIND"] == "python-async" else app.task(work)
@@ -139,6 +140,10 @@ def is_loaded(pid: int) -> bool:
     """Returns True if a spare has passed the start of its program. Its SDK then handles SIGTERM, or has a thread."""
     status = dict(line.split(":\t", 1) for line in pathlib.Path(f"/proc/{pid}/status").read_text().splitlines())
     if status["Name"].startswith("python"):
+        # Until its exec, a new process has the signal handlers of its parent.
+        directory = pathlib.Path(f"/proc/{pid}/cwd")
+        if any(directory.glob("imported-*")) and not (directory / f"imported-{pid}").exists():
+            return False
         return bool(int(status["SigCgt"], 16) >> (signal.SIGTERM - 1) & 1)
     return any("WorkerThread" in name.read_text() for name in pathlib.Path(f"/proc/{pid}/task").glob("*/comm"))
 
