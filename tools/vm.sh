@@ -59,6 +59,7 @@ case $1 in
 *)
     root=$work/root program=$(realpath "$1") kernel=$(x86_kernel)
     mkdir -p "$root"/{bin,usr/bin}
+    install -D /etc/ld.so.cache "$root/etc/ld.so.cache" # The compiler's libraries can be in another directory.
     put "$program"
     for sibling in "$(dirname "$program")"/../chronos "$(dirname "$program")"/../chronos-keeper; do
         [[ ! -x $sibling ]] || put "$(realpath "$sibling")"
