@@ -156,6 +156,8 @@ static void define(struct schedule_model *m, struct model_schedule *s,
     bytes_unref(s->job);
     s->job = bytes_copy(p->job.data, p->job.len);
     m->world->no_memory = m->world->no_memory || !s->job;
+    for (size_t i = 0; s->graph.count > 0 && i < s->step_queues_count; i++) /* of the old steps */
+        s->has_other_queue |= s->step_queues[i] != jm_text_hash(p->queue);
     if (!p->workflow || !jm_graph_read(spec, &s->graph))
         s->graph.count = 0;
     define_queues(s, spec);
