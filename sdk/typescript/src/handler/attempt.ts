@@ -231,6 +231,7 @@ export class Attempt implements StagesOwner {
     const reason = this.stopReason;
     if (this.ended || !this.runsHandler) opened.close(endedError());
     else if (reason instanceof Stopped && reason.cause === 'lost') opened.close(reason);
+    else if (reason instanceof Stopped && reason.cause === 'shutdown') opened.onShutdown(this.graceMs);
     return (this.openedStages = opened);
   }
 
@@ -337,7 +338,7 @@ export class Attempt implements StagesOwner {
     // Without a lease, a save would wait for longer than the handler may run.
     if (cause === 'lost') this.openedStages?.close(new Stopped(cause));
     if (this.isFailing) return;
-    if (cause === 'shutdown' && !this.wasInterrupted) this.openedStages?.onShutdown(this.context, this.graceMs);
+    if (cause === 'shutdown' && !this.wasInterrupted) this.openedStages?.onShutdown(this.graceMs);
     this.hasExpired ??= hasExpired;
     this.wasInterrupted = true;
     this.abort(new Stopped(cause));

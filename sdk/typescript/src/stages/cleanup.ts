@@ -1,30 +1,70 @@
 // Waits for the cleanup of the concurrent branches of an interrupted handler.
 //
 // Promise.all() rejects when its first branch has ended, while the `finally` blocks of the others may still be releasing locks.
-// JavaScript has no handle for such a branch, so this observes the promises that the attempt creates after its interruption.
+// JavaScript has no handle for such a branch, so this observes the promises that the attempt creates. A release can begin before the
+// interruption, so the observation begins as soon as the handler has branches.
 import * as v8 from 'node:v8';
 import type { Context } from '../common/context';
 import { current } from '../common/current';
 
 export class Cleanup {
-  private readonly pending = new Set<Promise<unknown>>();
-  private readonly timer: NodeJS.Timeout;
-  private removeHooks: (() => void) | undefined;
+  private static readonly observed = new Map<Context, Cleanup>();
+  /** The references are weak, so that a long attempt does not retain the promises that never settle. */
+  private static readonly owners = new WeakMap<Promise<unknown>, Cleanup>();
+  /** The hooks slow down every promise of the process, so they exist only while an attempt is observed. */
+  private static removeHooks: (() => void) | undefined;
+
+  /** The number of observed promises that have not settled. */
+  private pending = 0;
+  /** It is set by the interruption. */
+  private timer: NodeJS.Timeout | undefined;
   private onEnd: (() => void) | undefined;
   private hasEnded = false;
 
-  /** It gives up after `limitMs`, because a promise can belong to the application, or never settle. */
-  constructor(context: Context, limitMs: number) {
-    this.timer = setTimeout(this.end.bind(this), limitMs);
-    // The interruption can occur in the first call of the handler, after which the middleware creates its own promises.
+  constructor(private readonly context: Context) {}
+
+  private static addHooks(): () => void {
+    return v8.promiseHooks.createHook({
+      // A promise with a parent only continues that one, and may be waiting for the end of the attempt.
+      init: (promise, parent: unknown) => {
+        const store = parent ? undefined : current.getStore();
+        const cleanup = store && Cleanup.observed.get(store.context);
+        // A stage is awaited anyway, and often leaves a promise behind, such as a timeout that has lost its race.
+        if (!cleanup || (store.stage && !cleanup.timer)) return;
+        Cleanup.owners.set(promise, cleanup);
+        cleanup.pending++;
+      },
+      settled: (promise) => {
+        const cleanup = Cleanup.owners.get(promise);
+        if (!cleanup) return;
+        Cleanup.owners.delete(promise);
+        cleanup.pending--;
+        cleanup.check();
+      },
+    }) as () => void;
+  }
+
+  /** Starts to observe the promises of the attempt, unless that has happened. */
+  observe(): void {
+    // This can be the first call of the handler, after which the middleware creates its own promises.
     queueMicrotask(() => {
       // Other runtimes lack the hooks.
-      if (!this.hasEnded && !process.versions.bun) this.observe(context);
+      if (this.hasEnded || process.versions.bun) return;
+      Cleanup.observed.set(this.context, this);
+      Cleanup.removeHooks ??= Cleanup.addHooks();
     });
   }
 
-  /** Resolves when the observed promises have settled, or at the time limit. */
-  finished(): Promise<void> {
+  /** Records the interruption. The wait ends after `limitMs`, because a promise can belong to the application, or never settle. */
+  interrupt(limitMs: number): void {
+    if (this.hasEnded) return;
+    this.timer ??= setTimeout(this.end.bind(this), limitMs);
+    this.observe();
+  }
+
+  /** Returns a promise for the end of the observed promises or of the time limit, or undefined if there was no interruption. */
+  finished(): Promise<void> | undefined {
+    if (!this.timer) return undefined;
     return current.run(undefined, () => new Promise((resolve) => {
       this.onEnd = resolve;
       if (this.hasEnded) resolve();
@@ -32,32 +72,22 @@ export class Cleanup {
     }));
   }
 
-  /** Removes the hooks, which slow down every promise of the process. */
+  /** Ends the observation and the wait. */
   end(): void {
     this.hasEnded = true;
     clearTimeout(this.timer);
-    this.removeHooks?.();
-    this.removeHooks = undefined;
+    if (Cleanup.observed.delete(this.context) && Cleanup.observed.size === 0) {
+      Cleanup.removeHooks?.();
+      Cleanup.removeHooks = undefined;
+    }
     this.onEnd?.();
-  }
-
-  private observe(context: Context): void {
-    this.removeHooks = v8.promiseHooks.createHook({
-      // A promise with a parent only continues that one, and may be waiting for the end of the attempt.
-      init: (promise, parent: unknown) => {
-        if (!parent && current.getStore()?.context === context) this.pending.add(promise);
-      },
-      settled: (promise) => {
-        if (this.pending.delete(promise)) this.check();
-      },
-    }) as () => void;
   }
 
   /** The code that awaits the last promise can create another one, so it must run first. */
   private check(): void {
-    if (!this.onEnd || this.pending.size > 0) return;
+    if (!this.onEnd || this.pending > 0) return;
     setImmediate(() => {
-      if (this.pending.size === 0) this.end();
+      if (this.pending === 0) this.end();
     });
   }
 }

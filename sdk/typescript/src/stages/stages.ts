@@ -28,6 +28,7 @@ const NAMES_SHOWN = 10;
 
 /** The services that the stages need from their attempt. */
 export interface StagesOwner {
+  readonly context: Context;
   /** This is the task's option `resumable`. */
   readonly isResumable: boolean;
   /** This is the app's option `strict`. */
@@ -99,7 +100,7 @@ export class Stages {
   private readonly calls = new Set<(error: unknown) => void>();
   /** This is true once the handler has had several pending calls at a time. */
   private hasBranches = false;
-  private cleanup: Cleanup | undefined;
+  private readonly cleanup: Cleanup;
   /** It is set while a save waits for the check of its transactions. Later saves must not overtake that one. */
   private lastCheck: Promise<void> | undefined;
   private hasReportedTransaction = false;
@@ -114,12 +115,13 @@ export class Stages {
   ) {
     this.checkpoint = new AttemptCheckpoint(stored, owner.sendSave.bind(owner), countsSaves);
     this.stageCount = this.checkpoint.inherited.size;
+    this.cleanup = new Cleanup(owner.context);
   }
 
   /** Fails the pending saves and all later ones. */
   close(error: Error): void {
     this.checkpoint.close(error);
-    if (!(error instanceof Stopped)) this.cleanup?.end(); // The attempt has ended.
+    if (!(error instanceof Stopped)) this.cleanup.end(); // The attempt has ended.
   }
 
   /** Implements `TaskContext.saved`. */
@@ -154,13 +156,13 @@ export class Stages {
    * Reports the stages that the drain timeout stops. Halfway through the time, their calls throw even if their functions ignore the
    * signal, so that the handler releases its locks before another worker starts the job.
    */
-  onShutdown(context: Context, graceMs: number): void {
+  onShutdown(graceMs: number): void {
     if (!this.owner.isResumable && !this.isReturned) return;
     const shortGraceMs = Math.min(graceMs, SHORT_GRACE_MS);
-    this.cleanup ??= new Cleanup(context, this.isReturned ? Math.min(graceMs / 2, TIMER_MS_MAX) : shortGraceMs * 0.75);
+    this.cleanup.interrupt(this.isReturned ? Math.min(graceMs / 2, TIMER_MS_MAX) : shortGraceMs * 0.75);
     if (this.running.size === 0) return;
     const remedy = 'make the timeout longer than the longest stage';
-    this.owner.warn(`the drain timeout has stopped ${listed([...this.running])} of job ${context.jobId}, whose work will be repeated; ${remedy}`);
+    this.owner.warn(`the drain timeout has stopped ${listed([...this.running])} of job ${this.owner.context.jobId}, whose work will be repeated; ${remedy}`);
     setTimeout(() => {
       this.isOverdue = true;
       for (const reject of this.calls) reject(new Stopped('shutdown'));
@@ -172,7 +174,7 @@ export class Stages {
   afterInterruption(): Promise<void> | undefined {
     const stages = this.afterStages();
     if (!this.hasBranches) return stages;
-    return stages ? stages.then(() => this.cleanup?.finished()) : this.cleanup?.finished();
+    return stages ? stages.then(() => this.cleanup.finished()) : this.cleanup.finished();
   }
 
   /** Warns of the saved stages that the completed handler has not called. */
@@ -197,7 +199,10 @@ export class Stages {
     const [options, body] = (third === undefined ? [{}, second] : [second, third]) as [StageOptions<unknown>, unknown];
     let end!: (error: unknown) => void;
     const call: Promise<unknown> = new Promise((resolve, reject) => {
-      this.hasBranches ||= this.calls.size > 0 && !this.isNested;
+      if (!this.hasBranches && this.calls.size > 0 && !this.isNested) {
+        this.hasBranches = true;
+        if (this.owner.isResumable) this.cleanup.observe();
+      }
       this.calls.add((end = reject));
       this.runStage(name, options, body).then(resolve, reject);
     })

@@ -102,33 +102,6 @@ async function attempt(app: App, job: JobRequest, options: RunOptions): Promise<
   let isDue = draining;
   const { promise: interrupted, reject: interrupt } = Promise.withResolvers<never>();
   const isResumable = app.registry.tasks.get(task)?.isResumable === true;
-  const owner: StagesOwner = {
-    isResumable,
-    isStrict: app.client.schemas.isStrict,
-    allowsTransactions: true,
-    sendSave(number, text) {
-      stored = text;
-      queueMicrotask(stages.checkpoint.acknowledge.bind(stages.checkpoint, number));
-      onSave?.(decode(text) as Checkpoint);
-    },
-    throwIfStopped: signal.throwIfAborted.bind(signal),
-    wantsReturn: () => isResumable && isDue && job.maxAttempts !== 1,
-    interruptsAfter(name) {
-      isDue ||= name === interruptAfter;
-      return name === interruptAfter && job.maxAttempts !== 1;
-    },
-    returnJob() {
-      interruption = new Stopped('shutdown');
-      const graceMs = job.killGraceMs && job.killGraceMs > 0 ? job.killGraceMs : DEFAULTS.JobSpec.killGraceMs;
-      stages.onShutdown(context, graceMs);
-      abort(interruption);
-      graceTimer = setTimeout(interrupt, graceMs, interruption);
-    },
-    mayBeLost: () => false,
-    isShuttingDown: () => isDue,
-    warn: process.emitWarning.bind(process),
-  };
-  const stages = new Stages(task, decode(stored) as Checkpoint, owner);
   const context: TaskContext = {
     jobId: 'jtest',
     originId: fields.jobId ?? 'jtest',
@@ -165,14 +138,42 @@ async function attempt(app: App, job: JobRequest, options: RunOptions): Promise<
     get saved() {
       return stages.checkpoint.saved;
     },
-    save: stages.save.bind(stages),
-    stage: stages.stage.bind(stages),
+    save: (value) => stages.save(value),
+    stage: (name: string, second: unknown, third?: unknown) => stages.stage(name, second, third),
     log: fields.log ?? console.log,
     progress(fraction, text = '') {
       const progress = encodeProgress(fraction, text);
       onProgress?.(progress.done_milli / 1000, progress.text);
     },
   };
+  const owner: StagesOwner = {
+    context,
+    isResumable,
+    isStrict: app.client.schemas.isStrict,
+    allowsTransactions: true,
+    sendSave(number, text) {
+      stored = text;
+      queueMicrotask(stages.checkpoint.acknowledge.bind(stages.checkpoint, number));
+      onSave?.(decode(text) as Checkpoint);
+    },
+    throwIfStopped: signal.throwIfAborted.bind(signal),
+    wantsReturn: () => isResumable && isDue && job.maxAttempts !== 1,
+    interruptsAfter(name) {
+      isDue ||= name === interruptAfter;
+      return name === interruptAfter && job.maxAttempts !== 1;
+    },
+    returnJob() {
+      interruption = new Stopped('shutdown');
+      const graceMs = job.killGraceMs && job.killGraceMs > 0 ? job.killGraceMs : DEFAULTS.JobSpec.killGraceMs;
+      stages.onShutdown(graceMs);
+      abort(interruption);
+      graceTimer = setTimeout(interrupt, graceMs, interruption);
+    },
+    mayBeLost: () => false,
+    isShuttingDown: () => isDue,
+    warn: process.emitWarning.bind(process),
+  };
+  const stages = new Stages(task, decode(stored) as Checkpoint, owner);
   addToJSON(context);
   watchHandlers();
   if (members) localMembers.set(context, members);

@@ -388,6 +388,24 @@ describe('the test helpers', () => {
     await assert.rejects(run(app, task.request(), { interruptAfter: 'a' }), ({ checkpoint }) => namesOf(checkpoint).join() === 'a,b');
   });
 
+  test('an interruption waits for the cleanup that a concurrent branch began before it', async () => {
+    const [app, events] = [new App('shop', { defaults: { resumable: true } }), []];
+    const task = app.task('branches', (_, { stage }) => {
+      const { promise: releasing, resolve } = Promise.withResolvers();
+      const release = () => (resolve(), sleep(50).then(() => events.push('released')));
+      return Promise.all([stage('a', () => 1).finally(release), stage('b', () => releasing).then(() => stage('c', () => 1))]);
+    });
+    await assert.rejects(run(app, task.request(), { interruptAfter: 'b' }), Interrupted);
+    assert.deepEqual(events, ['released']);
+  });
+
+  test('an interruption does not wait for a promise that a finished stage has left', async () => {
+    const app = new App('shop', { defaults: { resumable: true, killGraceMs: 3_600_000 } });
+    const race = () => sleep(1).then(() => Promise.race([1, new Promise(() => undefined)]));
+    const task = app.task('races', (_, { stage }) => Promise.all([stage('a', race), stage('b', race)]).then(() => stage('c', race)));
+    await assert.rejects(run(app, task.request(), { interruptAfter: 'b' }), Interrupted);
+  });
+
   test('an interrupted handler runs its finally block, and its result is ignored', async () => {
     const [app, events] = [new App('shop', { defaults: { resumable: true } }), []];
     const task = app.task('release', (_, { stage, attempt }) =>
