@@ -7,15 +7,23 @@ import * as v8 from 'node:v8';
 import type { Context } from '../common/context';
 import { current } from '../common/current';
 
+/** The number of unsettled promises that one attempt has created either before or after its interruption. */
+interface Count {
+  readonly cleanup: Cleanup;
+  pending: number;
+}
+
 export class Cleanup {
   private static readonly observed = new Map<Context, Cleanup>();
   /** The references are weak, so that a long attempt does not retain the promises that never settle. */
-  private static readonly owners = new WeakMap<Promise<unknown>, Cleanup>();
+  private static readonly counts = new WeakMap<Promise<unknown>, Count>();
   /** The hooks slow down every promise of the process, so they exist only while an attempt is observed. */
   private static removeHooks: (() => void) | undefined;
 
-  /** The number of observed promises that have not settled. */
-  private pending = 0;
+  /** It is removed when the wait for these promises has expired. */
+  private earlier: Count | undefined = { cleanup: this, pending: 0 };
+  private readonly later: Count = { cleanup: this, pending: 0 };
+  private earlierTimer: NodeJS.Timeout | undefined;
   /** It is set by the interruption. */
   private timer: NodeJS.Timeout | undefined;
   private onEnd: (() => void) | undefined;
@@ -30,16 +38,17 @@ export class Cleanup {
         const store = parent ? undefined : current.getStore();
         const cleanup = store && Cleanup.observed.get(store.context);
         // A stage is awaited anyway, and often leaves a promise behind, such as a timeout that has lost its race.
-        if (!cleanup || (store.stage && !cleanup.timer)) return;
-        Cleanup.owners.set(promise, cleanup);
-        cleanup.pending++;
+        const count = cleanup?.timer ? cleanup.later : store?.stage ? undefined : cleanup?.earlier;
+        if (!count) return;
+        Cleanup.counts.set(promise, count);
+        count.pending++;
       },
       settled: (promise) => {
-        const cleanup = Cleanup.owners.get(promise);
-        if (!cleanup) return;
-        Cleanup.owners.delete(promise);
-        cleanup.pending--;
-        cleanup.check();
+        const count = Cleanup.counts.get(promise);
+        if (!count) return;
+        Cleanup.counts.delete(promise);
+        count.pending--;
+        count.cleanup.check();
       },
     }) as () => void;
   }
@@ -55,10 +64,17 @@ export class Cleanup {
     });
   }
 
-  /** Records the interruption. The wait ends after `limitMs`, because a promise can belong to the application, or never settle. */
-  interrupt(limitMs: number): void {
-    if (this.hasEnded) return;
-    this.timer ??= setTimeout(this.end.bind(this), limitMs);
+  /**
+   * Records the interruption. The wait ends after `limitMs`, because a promise can belong to the application, or never settle. That is
+   * common among earlier promises, such as that of an unread response, so the wait for those ends after `earlierLimitMs`.
+   */
+  interrupt(limitMs: number, earlierLimitMs: number): void {
+    if (this.hasEnded || this.timer) return;
+    this.timer = setTimeout(this.end.bind(this), limitMs);
+    this.earlierTimer = setTimeout(() => {
+      this.earlier = undefined;
+      this.check();
+    }, earlierLimitMs);
     this.observe();
   }
 
@@ -76,6 +92,7 @@ export class Cleanup {
   end(): void {
     this.hasEnded = true;
     clearTimeout(this.timer);
+    clearTimeout(this.earlierTimer);
     if (Cleanup.observed.delete(this.context) && Cleanup.observed.size === 0) {
       Cleanup.removeHooks?.();
       Cleanup.removeHooks = undefined;
@@ -83,11 +100,15 @@ export class Cleanup {
     this.onEnd?.();
   }
 
+  private get isSettled(): boolean {
+    return !this.earlier?.pending && this.later.pending === 0;
+  }
+
   /** The code that awaits the last promise can create another one, so it must run first. */
   private check(): void {
-    if (!this.onEnd || this.pending > 0) return;
+    if (!this.onEnd || !this.isSettled) return;
     setImmediate(() => {
-      if (this.pending === 0) this.end();
+      if (this.isSettled) this.end();
     });
   }
 }

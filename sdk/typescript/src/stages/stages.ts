@@ -159,7 +159,8 @@ export class Stages {
   onShutdown(graceMs: number): void {
     if (!this.owner.isResumable && !this.isReturned) return;
     const shortGraceMs = Math.min(graceMs, SHORT_GRACE_MS);
-    this.cleanup.interrupt(this.isReturned ? Math.min(graceMs / 2, TIMER_MS_MAX) : shortGraceMs * 0.75);
+    const shortWaitMs = shortGraceMs * 0.75;
+    this.cleanup.interrupt(this.isReturned ? Math.min(graceMs / 2, TIMER_MS_MAX) : shortWaitMs, shortWaitMs);
     if (this.running.size === 0) return;
     const remedy = 'make the timeout longer than the longest stage';
     this.owner.warn(`the drain timeout has stopped ${listed([...this.running])} of job ${this.owner.context.jobId}, whose work will be repeated; ${remedy}`);

@@ -399,10 +399,10 @@ describe('the test helpers', () => {
     assert.deepEqual(events, ['released']);
   });
 
-  test('an interruption does not wait for a promise that a finished stage has left', async () => {
+  test('an earlier promise that never settles does not delay an interruption for the grace period', async () => {
     const app = new App('shop', { defaults: { resumable: true, killGraceMs: 3_600_000 } });
     const race = () => sleep(1).then(() => Promise.race([1, new Promise(() => undefined)]));
-    const task = app.task('races', (_, { stage }) => Promise.all([stage('a', race), stage('b', race)]).then(() => stage('c', race)));
+    const task = app.task('races', (_, { stage }) => Promise.all([stage('a', race), stage('b', race)]).then(race).then(() => stage('c', race)));
     await assert.rejects(run(app, task.request(), { interruptAfter: 'b' }), Interrupted);
   });
 
