@@ -18,7 +18,7 @@ MUTANTS = [
       "else": ["test_fsm_queues"]}),
     ("queue-turn-not-taken", "src/core/fsm/queues/ready_queues.c",
      "        l->turn = ++f->turns;", "        l->turn = f->turns;",
-     {"says": "test_fair|order_before.* in hang_below", "by": ["test_fsm_queues"]}),
+     {"says": "test_fair|is_before.* in hang_below", "by": ["test_fsm_queues"]}),
     # About one world in 100,000 has nothing else that wakes the scheduler.
     ("queue-stays-closed-after-a-step", "src/core/controllers/scheduler.c",
      "out->kind == CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_STEP_CLOCK", "false",

@@ -49,11 +49,6 @@ export interface Link {
   log(message: string): void;
 }
 
-/** Returns the error of a save after the end of its attempt. */
-export function endedError(): CheckpointError {
-  return new CheckpointError('the attempt has ended; await each save() and stage() in the handler', 'FAILED_PRECONDITION');
-}
-
 /** Returns true if a request to stop that arrives now is due to the total timeout, which a node enforces as a cancellation. */
 export function isExpiry(cause: StopCause, { ends_at_ms: endsAtMs = Infinity }: Assignment): boolean {
   return cause === 'cancelled' && Date.now() + EXPIRY_SLACK_MS >= endsAtMs;
@@ -229,9 +224,8 @@ export class Attempt implements StagesOwner {
     if (this.openedStages) return this.openedStages;
     const opened = new Stages(this.assignment.task, this.assignment.checkpoint, this, this.hasChildrenLevel);
     const reason = this.stopReason;
-    if (this.ended || !this.runsHandler) opened.close(endedError());
+    if (this.ended || !this.runsHandler) opened.end();
     else if (reason instanceof Stopped && reason.cause === 'lost') opened.close(reason);
-    else if (reason instanceof Stopped && reason.cause === 'shutdown') opened.onShutdown(this.graceMs);
     return (this.openedStages = opened);
   }
 
@@ -269,7 +263,7 @@ export class Attempt implements StagesOwner {
     const end = (outcome: Outcome<string>): void => {
       if (this.assignment.checkpoint && outcome.outcome === 'completed') this.stages.reportUnused(context.jobId);
       this.ended = true;
-      this.openedStages?.close(endedError());
+      this.openedStages?.end();
       onEnd(outcome);
     };
     const fail = (error: unknown): void => {
@@ -412,7 +406,7 @@ export class Attempt implements StagesOwner {
     }
     // Like a result, the checkpoint may have been computed from the incomplete output of a program.
     this.delayedSaves = Promise.all([this.delayedSaves, stopSignal.awaitArrival()]).then(() => {
-      if (stopSignal.hasEndedProgram(this.runAt)) this.openedStages?.checkpoint.close(new Error(LOST_PROGRAM));
+      if (stopSignal.hasEndedProgram(this.runAt)) this.openedStages?.close(new Error(LOST_PROGRAM));
       else send();
     });
   }
@@ -562,12 +556,12 @@ export class Attempt implements StagesOwner {
       const fail = conclude.bind(undefined, reject, this.deferralFor(error) ?? error);
       // The other stages of a failed Promise.all() may finish, so that the retry neither repeats nor overlaps them.
       const interrupted = this.openedStages?.afterInterruption();
-      const stages = this.wasInterrupted || interrupted ? undefined : this.openedStages?.finish();
+      const stages = this.wasInterrupted || interrupted ? undefined : this.openedStages?.afterFailure(this.graceMs);
       if (interrupted) {
         void interrupted.then(fail);
       } else if (stages) {
-        const expired = new Promise((expire) => (this.stagesTimer = setTimeout(expire, this.timeForStagesMs(error))));
-        void Promise.race([stages, expired]).then(fail);
+        this.stagesTimer = setTimeout(fail, this.timeForStagesMs(error));
+        void stages.then(fail);
       } else {
         fail();
       }
@@ -579,7 +573,7 @@ export class Attempt implements StagesOwner {
     let result: unknown;
     try {
       this.controller?.signal.throwIfAborted();
-      result = handler();
+      result = this.isResumable ? this.stages.follow(handler) : handler();
       if (typeof (result as Partial<PromiseLike<unknown>> | null | undefined)?.then === 'function') {
         this.pendingHandler = Promise.resolve(result).then(onResult, onError);
         return;

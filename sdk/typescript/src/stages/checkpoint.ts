@@ -69,8 +69,8 @@ export class AttemptCheckpoint {
   readonly inherited = new Map<string, string>();
   /** These inherited stages ran inside other stages. */
   readonly nested = new Set<string>();
-  /** If it is set, every save fails with this error. Only `close` sets it. */
-  closedBy: Error | undefined;
+  /** If it is set, every save fails with the error that it returns. Only `close` sets it. */
+  closedBy: (() => Error) | undefined;
 
   /** `send` sends the JSON text of a checkpoint. `acknowledge` must follow, for that save or a later one. */
   constructor(
@@ -134,16 +134,16 @@ export class AttemptCheckpoint {
   }
 
   /** Fails the pending saves and all later ones. The cluster may still store the pending ones. */
-  close(error: Error): void {
+  close(error: () => Error): void {
     this.closedBy ??= error;
     for (const { promise, reject } of this.pending.splice(0)) {
       promise.catch(() => undefined); // A handler does not have to await its last save.
-      reject(error);
+      reject(error());
     }
   }
 
   private commit(state: State, what: string): Promise<void> {
-    if (this.closedBy) throw this.closedBy;
+    if (this.closedBy) throw this.closedBy();
     const bytes = state.valueBytes + state.stageBytes;
     if (bytes > BYTES_MAX) {
       const problem = `with ${what}, the checkpoint would have ${bytes} bytes, but the limit is ${BYTES_MAX}`;

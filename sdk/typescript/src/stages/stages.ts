@@ -60,6 +60,11 @@ function listed(names: readonly string[]): string {
   return `stage${names.length > 1 ? 's' : ''} ${names.slice(0, NAMES_SHOWN).map((name) => `"${name}"`).join(', ')}${others}`;
 }
 
+/** Returns a time for cleanup that leaves a part of the shortest grace period for the report. */
+function briefWaitMs(graceMs: number): number {
+  return Math.min(graceMs, SHORT_GRACE_MS) * 0.75;
+}
+
 function isTooDeep(json: string): boolean {
   if (json.length <= 2 * DEPTH_MAX) return false;
   let depth = 0;
@@ -120,8 +125,18 @@ export class Stages {
 
   /** Fails the pending saves and all later ones. */
   close(error: Error): void {
-    this.checkpoint.close(error);
-    if (!(error instanceof Stopped)) this.cleanup.end(); // The attempt has ended.
+    this.checkpoint.close(() => error);
+  }
+
+  /** It is called at the end of the attempt. Its error is created only on demand, because a stack trace costs as much as a short job. */
+  end(): void {
+    this.checkpoint.close(() => new CheckpointError('the attempt has ended; await each save() and stage() in the handler', 'FAILED_PRECONDITION'));
+    this.cleanup.end();
+  }
+
+  /** Calls the handler of a resumable task, so that an interruption can wait for its branches. */
+  follow<Result>(handler: () => Result): Result {
+    return this.cleanup.follow(handler);
   }
 
   /** Implements `TaskContext.saved`. */
@@ -158,9 +173,8 @@ export class Stages {
    */
   onShutdown(graceMs: number): void {
     if (!this.owner.isResumable && !this.isReturned) return;
-    const shortGraceMs = Math.min(graceMs, SHORT_GRACE_MS);
-    const shortWaitMs = shortGraceMs * 0.75;
-    this.cleanup.interrupt(this.isReturned ? Math.min(graceMs / 2, TIMER_MS_MAX) : shortWaitMs, shortWaitMs);
+    const briefMs = briefWaitMs(graceMs);
+    this.cleanup.interrupt(this.isReturned ? Math.min(graceMs / 2, TIMER_MS_MAX) : briefMs, briefMs);
     if (this.running.size === 0) return;
     const remedy = 'make the timeout longer than the longest stage';
     this.owner.warn(`the drain timeout has stopped ${listed([...this.running])} of job ${this.owner.context.jobId}, whose work will be repeated; ${remedy}`);
@@ -168,14 +182,26 @@ export class Stages {
       this.isOverdue = true;
       for (const reject of this.calls) reject(new Stopped('shutdown'));
       this.wakeIdle();
-    }, shortGraceMs / 2).unref();
+    }, Math.min(graceMs, SHORT_GRACE_MS) / 2).unref();
   }
 
   /** Returns a promise for the time at which the attempt of an interrupted handler may end, or undefined if it may end now. */
   afterInterruption(): Promise<void> | undefined {
     const stages = this.afterStages();
+    const cleanup = (): Promise<void> | undefined => this.cleanup.finished(this.hasBranches);
+    return stages ? stages.then(cleanup) : cleanup();
+  }
+
+  /** Like `finish`, but also waits briefly for the other branches of a failed handler, whose process may end with the attempt. */
+  afterFailure(graceMs: number): Promise<void> | undefined {
+    const stages = this.finish();
     if (!this.hasBranches) return stages;
-    return stages ? stages.then(() => this.cleanup.finished()) : this.cleanup.finished();
+    this.cleanup.observe();
+    const cleanup = (): Promise<void> | undefined => {
+      this.cleanup.interrupt(briefWaitMs(graceMs), briefWaitMs(graceMs));
+      return this.cleanup.finished(true);
+    };
+    return stages ? stages.then(cleanup) : cleanup();
   }
 
   /** Warns of the saved stages that the completed handler has not called. */
@@ -200,10 +226,7 @@ export class Stages {
     const [options, body] = (third === undefined ? [{}, second] : [second, third]) as [StageOptions<unknown>, unknown];
     let end!: (error: unknown) => void;
     const call: Promise<unknown> = new Promise((resolve, reject) => {
-      if (!this.hasBranches && this.calls.size > 0 && !this.isNested) {
-        this.hasBranches = true;
-        if (this.owner.isResumable) this.cleanup.observe();
-      }
+      this.hasBranches ||= this.calls.size > 0 && !this.isNested;
       this.calls.add((end = reject));
       this.runStage(name, options, body).then(resolve, reject);
     })
@@ -247,7 +270,7 @@ export class Stages {
     this.owner.throwIfStopped();
     // A running stage may wait for a nested one, so that must start.
     if (this.isFinishing && !this.isNested) throw new CheckpointError(`the stage "${name}" cannot start after its handler has thrown`, 'FAILED_PRECONDITION');
-    if (this.checkpoint.closedBy) throw this.checkpoint.closedBy;
+    if (this.checkpoint.closedBy) throw this.checkpoint.closedBy();
   }
 
   /** This is true if the caller is inside a running stage. */
@@ -323,7 +346,7 @@ export class Stages {
   private returnJob(): never {
     if (!this.isReturned) {
       this.owner.throwIfStopped();
-      if (this.checkpoint.closedBy) throw this.checkpoint.closedBy;
+      if (this.checkpoint.closedBy) throw this.checkpoint.closedBy();
       this.isReturned = true;
       this.close(new Stopped('shutdown'));
       this.owner.returnJob();

@@ -14,7 +14,6 @@ import { type JobRequest, replacedKey, retriesOf } from '../common/request';
 import { type Checkpoint, DEFAULTS, type Job as JobInfo, type Member } from '../common/schema';
 import { checkOptions } from '../common/settings';
 import { inputOf } from '../common/snapshot';
-import { endedError } from '../handler/attempt';
 import { encodeProgress } from '../handler/outcome';
 import { watchHandlers } from '../stages/open-transactions';
 import { Stages, type StagesOwner } from '../stages/stages';
@@ -101,6 +100,7 @@ async function attempt(app: App, job: JobRequest, options: RunOptions): Promise<
   let graceTimer: NodeJS.Timeout | undefined;
   let isDue = draining;
   const { promise: interrupted, reject: interrupt } = Promise.withResolvers<never>();
+  const graceMs = job.killGraceMs && job.killGraceMs > 0 ? job.killGraceMs : DEFAULTS.JobSpec.killGraceMs;
   const isResumable = app.registry.tasks.get(task)?.isResumable === true;
   const context: TaskContext = {
     jobId: 'jtest',
@@ -164,7 +164,6 @@ async function attempt(app: App, job: JobRequest, options: RunOptions): Promise<
     },
     returnJob() {
       interruption = new Stopped('shutdown');
-      const graceMs = job.killGraceMs && job.killGraceMs > 0 ? job.killGraceMs : DEFAULTS.JobSpec.killGraceMs;
       stages.onShutdown(graceMs);
       abort(interruption);
       graceTimer = setTimeout(interrupt, graceMs, interruption);
@@ -180,11 +179,11 @@ async function attempt(app: App, job: JobRequest, options: RunOptions): Promise<
   // Like a worker, it lets the running stages of a handler end.
   const complete = async (handler: () => unknown): Promise<unknown> => {
     try {
-      const result = await handler();
+      const result = await (isResumable ? stages.follow(handler) : handler());
       await stages.afterInterruption();
       return result;
     } catch (error) {
-      await (stages.afterInterruption() ?? stages.finish());
+      await (stages.afterInterruption() ?? stages.afterFailure(graceMs));
       throw error;
     }
   };
@@ -199,7 +198,7 @@ async function attempt(app: App, job: JobRequest, options: RunOptions): Promise<
     throw error;
   }).finally(() => {
     detach();
-    stages.close(endedError());
+    stages.end();
   });
   if (interruption || !completion) throw new Interrupted(decode(stored) as Checkpoint);
   stages.reportUnused(context.jobId);

@@ -399,6 +399,25 @@ describe('the test helpers', () => {
     assert.deepEqual(events, ['released']);
   });
 
+  test('an interruption waits for a branch that has not reached its first stage', async () => {
+    const [app, events] = [new App('shop', { defaults: { resumable: true } }), []];
+    const task = app.task('late', (_, { stage }) => Promise.all([1, 50].map((ms) =>
+      sleep(ms).then(() => stage(`after-${ms}`, () => 1)).finally(() => sleep(1).then(() => events.push(ms))))));
+    await assert.rejects(run(app, task.request(), { draining: true }), Interrupted);
+    assert.deepEqual(events, [1, 50]);
+  });
+
+  test('a failure waits for the cleanup of the other branches', async () => {
+    for (const resumable of [true, false]) {
+      const [app, events] = [new App('shop', { defaults: { resumable } }), []];
+      const task = app.task('fails', (_, { stage }) => Promise.all([
+        stage('a', () => Promise.reject(new Error('broken'))),
+        stage('b', () => sleep(20)).finally(() => sleep(50).then(() => events.push('released')))]));
+      await assert.rejects(run(app, task.request()), /broken/);
+      assert.deepEqual(events, ['released']);
+    }
+  });
+
   test('an earlier promise that never settles does not delay an interruption for the grace period', async () => {
     const app = new App('shop', { defaults: { resumable: true, killGraceMs: 3_600_000 } });
     const race = () => sleep(1).then(() => Promise.race([1, new Promise(() => undefined)]));
