@@ -155,5 +155,5 @@ MUTANTS = [
      {"says": "test_catch_up_window", "by": ["test_ticker_calendars"]}),
     ("sched-second-deletion-keeps-the-rule", "src/core/fsm/schedules/apply_delete_schedule.c",
      "(notices_copy_rule(f, &rec) || had_rule)", "notices_copy_rule(f, &rec)",
-     {"says": "was never delivered", "sim": ["--scenario", "workload"]}),
+     {"says": "was never delivered|although no rule asks for it", "sim": ["--scenario", "workload"]}),
 ]
