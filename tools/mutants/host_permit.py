@@ -6,7 +6,7 @@ GENERATED = {"by": ["test_sim_hosts"], "says": "test_each_tick_starts_once"}
 MUTANTS = [
     ("permit-tick-of-a-pause-starts-after-it", PERMIT,
      "(f->tick_ms != 0 ? f->tick_ms : f->now_ms) < until_ms", "f->now_ms < until_ms",
-     GENERATED),
+     {"by": ["test_host_permit"], "says": "test_tick_of_an_expired_pause"}),
     ("permit-ignores-the-drain-in-the-table", PERMIT,
      "f->is_drained || (f->start && f->start->drained)", "f->is_drained",
      GENERATED),

@@ -1,5 +1,6 @@
 /* The rules of host_permit() for a tick that is started late, in the cases that test_host_cron.c
- * and test_sim_hosts.c do not reach: a cron daemon, and timestamps in the future. */
+ * and test_sim_hosts.c do not reach: a cron daemon, an expired pause, and timestamps in the future.
+ */
 #include "lib/host_cron/host_permit.h"
 
 #include "base/defs.h"
@@ -58,11 +59,23 @@ static void test_stop_in_the_future(_unused_ void **state) {
     assert_int_equal(host_permit(&facts), HOST_WAS_STOPPED);
 }
 
+static void test_tick_of_an_expired_pause(_unused_ void **state) {
+    Chronos__V1__CronStart start = CHRONOS__V1__CRON_START__INIT;
+    struct host_facts facts = {.start = &start, .now_ms = NOW_MS, .tick_ms = TICK_MS};
+
+    start.paused_until_ms = TICK_MS + MINUTE_MS;
+    assert_int_equal(host_permit(&facts), HOST_PAUSED);
+    facts.tick_ms = start.paused_until_ms;
+    assert_int_equal(host_permit(&facts), HOST_PERMITTED);
+    facts.tick_ms = 0;
+    assert_int_equal(host_permit(&facts), HOST_PERMITTED);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_tick_that_a_cron_daemon_may_have_run),
         cmocka_unit_test(test_tick_that_cron_ran_before_the_clock_went_back),
-        cmocka_unit_test(test_stop_in_the_future)};
+        cmocka_unit_test(test_tick_of_an_expired_pause), cmocka_unit_test(test_stop_in_the_future)};
 
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
