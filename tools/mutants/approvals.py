@@ -76,7 +76,7 @@ MUTANTS = [
      "        if (!fsm_approval_is_open(j))\n            return 0;\n", "",
      system_test("schedules/test_corrections.py", "test_replacement", says="an approved run is not replaced")),
     ("replacement-by-an-older-tick", "src/core/fsm/schedules/schedule_approval.c", "rec.tick_s > tick_s", "tick_s < 0",
-     system_test("schedules/test_corrections.py", "test_replacement", says="an older tick replaces nothing")),
+     dense(ANSWER)),
     ("acknowledged-failure-revived", "src/core/fsm/schedules/schedule_health.c",
      "c.failures > s->consecutive_failures", "false",
      system_test("schedules/test_corrections.py", "test_retry_after_acknowledgement", says="revives no failure")),
