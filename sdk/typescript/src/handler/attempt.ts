@@ -162,6 +162,8 @@ class AttemptContext implements TaskContext {
 }
 
 export class Attempt implements StagesOwner {
+  /** After the end of a failed attempt in a handler process, this promise is fulfilled when its other branches have ended. */
+  branches: Promise<void> | undefined;
   readonly context: TaskContext;
   /** This is true once the attempt has an outcome. */
   ended = false;
@@ -224,7 +226,7 @@ export class Attempt implements StagesOwner {
     if (this.openedStages) return this.openedStages;
     const opened = new Stages(this.assignment.task, this.assignment.checkpoint, this, this.hasChildrenLevel);
     const reason = this.stopReason;
-    if (this.ended || !this.runsHandler) opened.end();
+    if (this.ended || !this.runsHandler) void opened.end();
     else if (reason instanceof Stopped && reason.cause === 'lost') opened.close(reason);
     return (this.openedStages = opened);
   }
@@ -263,7 +265,7 @@ export class Attempt implements StagesOwner {
     const end = (outcome: Outcome<string>): void => {
       if (this.assignment.checkpoint && outcome.outcome === 'completed') this.stages.reportUnused(context.jobId);
       this.ended = true;
-      this.openedStages?.end();
+      this.branches = this.openedStages?.end();
       onEnd(outcome);
     };
     const fail = (error: unknown): void => {
@@ -540,7 +542,7 @@ export class Attempt implements StagesOwner {
     const acceptResult = (result: unknown): void => {
       this.isRunning = false;
       this.pendingHandler = undefined;
-      const stages = this.openedStages?.afterInterruption();
+      const stages = this.openedStages?.afterInterruption(!this.link.interruptsAfterStage);
       if (stages) void stages.then(conclude.bind(undefined, resolve, result));
       // Node.js reports the handler's unhandled rejections before it runs an immediate.
       else if (this.link.isIsolated) setImmediate(conclude, resolve, result);
@@ -555,8 +557,10 @@ export class Attempt implements StagesOwner {
     const failAfterStages = (error: unknown): void => {
       const fail = conclude.bind(undefined, reject, this.deferralFor(error) ?? error);
       // The other stages of a failed Promise.all() may finish, so that the retry neither repeats nor overlaps them.
-      const interrupted = this.openedStages?.afterInterruption();
-      const stages = this.wasInterrupted || interrupted ? undefined : this.openedStages?.afterFailure(this.graceMs);
+      const interrupted = this.openedStages?.afterInterruption(!this.link.interruptsAfterStage);
+      const stages = this.wasInterrupted || interrupted ? undefined : this.openedStages?.finish();
+      // An isolated process ends after a failure, which would cut off the cleanup of those branches.
+      if (this.link.isIsolated && !this.wasInterrupted && !interrupted) this.openedStages?.awaitBranchesAtEnd(this.graceMs);
       if (interrupted) {
         void interrupted.then(fail);
       } else if (stages) {

@@ -3,7 +3,6 @@
 // Promise.all() rejects when its first branch has ended, while the `finally` blocks of the others may still be releasing locks.
 // JavaScript has no handle for such a branch, so this observes the promises that the attempt creates. A release can begin before an
 // interruption, so a resumable handler is observed from its start.
-import { clearTimeout, setImmediate, setTimeout } from 'node:timers';
 import * as v8 from 'node:v8';
 import type { Context } from '../common/context';
 import { current } from '../common/current';

@@ -60,9 +60,9 @@ function listed(names: readonly string[]): string {
   return `stage${names.length > 1 ? 's' : ''} ${names.slice(0, NAMES_SHOWN).map((name) => `"${name}"`).join(', ')}${others}`;
 }
 
-/** Returns a time for cleanup that leaves a part of the shortest grace period for the report. */
+/** Returns a time for cleanup that leaves a part of the shortest grace period for the middleware and the report. */
 function briefWaitMs(graceMs: number): number {
-  return Math.min(graceMs, SHORT_GRACE_MS) * 0.75;
+  return Math.min(graceMs, SHORT_GRACE_MS) / 2;
 }
 
 function isTooDeep(json: string): boolean {
@@ -106,6 +106,7 @@ export class Stages {
   /** This is true once the handler has had several pending calls at a time. */
   private hasBranches = false;
   private readonly cleanup: Cleanup;
+  private endWaitMs = 0;
   /** It is set while a save waits for the check of its transactions. Later saves must not overtake that one. */
   private lastCheck: Promise<void> | undefined;
   private hasReportedTransaction = false;
@@ -128,10 +129,16 @@ export class Stages {
     this.checkpoint.close(() => error);
   }
 
-  /** It is called at the end of the attempt. Its error is created only on demand, because a stack trace costs as much as a short job. */
-  end(): void {
+  /** It is called at the end of the attempt. After `awaitBranchesAtEnd`, it returns a promise for the end of the branches. */
+  end(): Promise<void> | undefined {
+    // The error is created only on demand, because a stack trace costs as much as a short job.
     this.checkpoint.close(() => new CheckpointError('the attempt has ended; await each save() and stage() in the handler', 'FAILED_PRECONDITION'));
-    this.cleanup.end();
+    if (this.endWaitMs === 0) {
+      this.cleanup.end();
+      return undefined;
+    }
+    this.cleanup.interrupt(this.endWaitMs, this.endWaitMs);
+    return this.cleanup.finished(true);
   }
 
   /** Calls the handler of a resumable task, so that an interruption can wait for its branches. */
@@ -174,7 +181,7 @@ export class Stages {
   onShutdown(graceMs: number): void {
     if (!this.owner.isResumable && !this.isReturned) return;
     const briefMs = briefWaitMs(graceMs);
-    this.cleanup.interrupt(this.isReturned ? Math.min(graceMs / 2, TIMER_MS_MAX) : briefMs, briefMs);
+    this.cleanup.interrupt(this.isReturned ? Math.min(graceMs / 2, TIMER_MS_MAX) : 1.5 * briefMs, briefMs);
     if (this.running.size === 0) return;
     const remedy = 'make the timeout longer than the longest stage';
     this.owner.warn(`the drain timeout has stopped ${listed([...this.running])} of job ${this.owner.context.jobId}, whose work will be repeated; ${remedy}`);
@@ -182,26 +189,26 @@ export class Stages {
       this.isOverdue = true;
       for (const reject of this.calls) reject(new Stopped('shutdown'));
       this.wakeIdle();
-    }, Math.min(graceMs, SHORT_GRACE_MS) / 2).unref();
+    }, briefMs).unref();
   }
 
-  /** Returns a promise for the time at which the attempt of an interrupted handler may end, or undefined if it may end now. */
-  afterInterruption(): Promise<void> | undefined {
+  /**
+   * Returns a promise for the time at which the attempt of an interrupted handler may end, or undefined if it may end now. With
+   * `assumesBranches`, a job that is returned between stages also waits briefly if its stages have not overlapped. The test helpers
+   * omit it, because a leftover promise would slow down each of their interruptions.
+   */
+  afterInterruption(assumesBranches: boolean): Promise<void> | undefined {
     const stages = this.afterStages();
+    if (!this.hasBranches && !(assumesBranches && this.isReturned)) return stages;
     const cleanup = (): Promise<void> | undefined => this.cleanup.finished(this.hasBranches);
     return stages ? stages.then(cleanup) : cleanup();
   }
 
-  /** Like `finish`, but also waits briefly for the other branches of a failed handler, whose process may end with the attempt. */
-  afterFailure(graceMs: number): Promise<void> | undefined {
-    const stages = this.finish();
-    if (!this.hasBranches) return stages;
+  /** Makes `end` wait for the other branches of a handler that has thrown. */
+  awaitBranchesAtEnd(graceMs: number): void {
+    if (!this.hasBranches && !this.owner.isResumable) return;
+    this.endWaitMs = briefWaitMs(graceMs);
     this.cleanup.observe();
-    const cleanup = (): Promise<void> | undefined => {
-      this.cleanup.interrupt(briefWaitMs(graceMs), briefWaitMs(graceMs));
-      return this.cleanup.finished(true);
-    };
-    return stages ? stages.then(cleanup) : cleanup();
   }
 
   /** Warns of the saved stages that the completed handler has not called. */

@@ -180,10 +180,10 @@ async function attempt(app: App, job: JobRequest, options: RunOptions): Promise<
   const complete = async (handler: () => unknown): Promise<unknown> => {
     try {
       const result = await (isResumable ? stages.follow(handler) : handler());
-      await stages.afterInterruption();
+      await stages.afterInterruption(false);
       return result;
     } catch (error) {
-      await (stages.afterInterruption() ?? stages.afterFailure(graceMs));
+      await (stages.afterInterruption(false) ?? stages.finish());
       throw error;
     }
   };
@@ -198,7 +198,7 @@ async function attempt(app: App, job: JobRequest, options: RunOptions): Promise<
     throw error;
   }).finally(() => {
     detach();
-    stages.end();
+    void stages.end();
   });
   if (interruption || !completion) throw new Interrupted(decode(stored) as Checkpoint);
   stages.reportUnused(context.jobId);

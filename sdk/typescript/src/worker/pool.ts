@@ -17,7 +17,7 @@ import { MARKER } from '../common/handler-process';
 import { reencode } from '../common/json';
 import { EXIT_HOOKS_MS, settlesWithin, SUCCESS_HOOKS_MS } from '../common/middleware';
 import { handoff } from '../common/repeated-start';
-import { monotonicMs, TIMER_MS_MAX } from '../common/time';
+import { monotonicMs, SHORT_GRACE_MS, TIMER_MS_MAX } from '../common/time';
 import { backoffMs } from '../common/transport';
 import { Attempt, isExpiry } from '../handler/attempt';
 import { describe, outcomeOfError } from '../handler/outcome';
@@ -442,7 +442,7 @@ export class Pool implements Runner {
     clearTimeout(member.timer);
     member.state = 'leaving';
     member.job = undefined;
-    const exitMs = EXIT_HOOKS_MS + (member.jobs > 0 ? member.graceMs : 0) + FLUSH_MS + 1000;
+    const exitMs = SHORT_GRACE_MS / 2 + EXIT_HOOKS_MS + (member.jobs > 0 ? member.graceMs : 0) + FLUSH_MS + 1000;
     member.timer = setTimeout(killTree, Math.min(exitMs, TIMER_MS_MAX), member.child);
     this.send(member, { type: 'exit' });
     this.announce();

@@ -62,6 +62,7 @@ export async function serve(registry: Registry): Promise<never> {
 
   const background = new BackgroundWork();
   let attempt: Attempt | undefined;
+  let branches: Promise<void> | undefined;
   let isDraining = false;
   let isShuttingDown = false;
   const receive = (line: string): void => {
@@ -78,6 +79,7 @@ export async function serve(registry: Registry): Promise<never> {
       background.start();
       started.run(registry, (outcome) => {
         attempt = undefined;
+        ({ branches } = started);
         if (outcome.outcome === 'completed') background.complete(message.assignment.kill_grace_ms ?? 0);
         send({ type: 'finished', outcome, isRunning: started.isRunning, rssBytes: residentBytes() });
       });
@@ -88,7 +90,8 @@ export async function serve(registry: Registry): Promise<never> {
         send({ type: 'reported', rssBytes: residentBytes() });
       });
     } else {
-      void exit([...registry.flushes, ...registry.exitHooks], background);
+      // The exit hooks may close a connection that a branch needs for its cleanup.
+      void Promise.resolve(branches).then(() => exit([...registry.flushes, ...registry.exitHooks], background));
     }
   };
   const link: Link = {

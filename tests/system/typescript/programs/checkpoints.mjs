@@ -122,6 +122,18 @@ for (const isolate of [false, true]) {
       assert.deepEqual(eventsOf(second), jobs.map(() => 'b'));
     });
 
+    withWorker('the other branches of a failed or interrupted handler finish their cleanup', async ({ remote, launch }) => {
+      const worker = launch();
+      assert.equal((await (await remote('failing').submit()).wait()).failureMessage, 'declined');
+      await until(() => eventsOf(worker).includes('released'));
+      await remote('staggered').submit();
+      await until(() => eventsOf(worker).length === 3);
+      worker.child.kill('SIGTERM');
+      assert.equal(await worker.exit, 0);
+      await until(() => worker.child.stdout.closed);
+      assert.deepEqual(eventsOf(worker).slice(3), ['released 0', 'released 100']);
+    });
+
     withWorker('a stage that cannot be stored is not retried, and one that hangs does not hide an error', async ({ remote, launch }) => {
       launch();
       const retry = { times: 1, delayMs: 1 };
@@ -397,25 +409,6 @@ describe('the test helpers', () => {
     });
     await assert.rejects(run(app, task.request(), { interruptAfter: 'b' }), Interrupted);
     assert.deepEqual(events, ['released']);
-  });
-
-  test('an interruption waits for a branch that has not reached its first stage', async () => {
-    const [app, events] = [new App('shop', { defaults: { resumable: true } }), []];
-    const task = app.task('late', (_, { stage }) => Promise.all([1, 50].map((ms) =>
-      sleep(ms).then(() => stage(`after-${ms}`, () => 1)).finally(() => sleep(1).then(() => events.push(ms))))));
-    await assert.rejects(run(app, task.request(), { draining: true }), Interrupted);
-    assert.deepEqual(events, [1, 50]);
-  });
-
-  test('a failure waits for the cleanup of the other branches', async () => {
-    for (const resumable of [true, false]) {
-      const [app, events] = [new App('shop', { defaults: { resumable } }), []];
-      const task = app.task('fails', (_, { stage }) => Promise.all([
-        stage('a', () => Promise.reject(new Error('broken'))),
-        stage('b', () => sleep(20)).finally(() => sleep(50).then(() => events.push('released')))]));
-      await assert.rejects(run(app, task.request()), /broken/);
-      assert.deepEqual(events, ['released']);
-    }
   });
 
   test('an earlier promise that never settles does not delay an interruption for the grace period', async () => {

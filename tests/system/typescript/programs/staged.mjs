@@ -95,6 +95,19 @@ app.task('releasing', { resumable: true }, async (cleanupMs, context) => {
   }
 });
 
+/** The second branch reaches its stage after the first one has been interrupted. */
+app.task('staggered', { resumable: true }, (_, context) => Promise.all([0, 100].map((delayMs) =>
+  (say('waiting'), waitFor(() => context.draining))
+    .then(() => sleep(delayMs))
+    .then(() => context.stage(`after-${delayMs}`, () => 1))
+    .finally(() => sleep(10).then(() => say('released', delayMs))))));
+
+/** One stage fails while the other branch waits for the signal. */
+app.task('failing', (_, { stage, signal }) => Promise.all([
+  stage('bad', () => Promise.reject(new Final('declined'))),
+  stage('good', () => 1).then(() => sleep(600_000, 0, { signal })).finally(() => sleep(200).then(() => say('released'))),
+]));
+
 /** Its stage waits for the first of several programs. Its cleanup creates a file. */
 app.task('spawning', async ({ detached, file }, { stage }) => {
   try {
