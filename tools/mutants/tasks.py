@@ -48,8 +48,8 @@ MUTANTS = [
      "old->inherited_options.len > 999", caught(MODEL + "|attempt or token")),
     # Few seeds lose a worker that has prefetched such an attempt.
     ("tasks-last-attempt-is-prefetched", "src/core/fsm/jobs/apply_assign_job.c", "|| (prefetches(w) &&",
-     "|| (false &&", {**caught(MODEL + "|counts for only 0 bytes|^test_state_golden"),
-                      "else": ["test_state_golden tests/golden/state/0.10.0.txt"]}),
+     "|| (false &&", caught(MODEL + "|counts for only 0 bytes|^test_state_golden")
+     | {"else": ["test_state_golden tests/golden/state/0.10.0.txt"]}),
     ("tasks-broadcast-changes-queue", "src/core/controllers/queues/broadcasts.c",
      "strcmp(x->queue, queue) == 0 && !take(", "!take(", caught("a broadcast that was not sent")),
 ]
